@@ -23,8 +23,8 @@ type held struct {
 }
 
 // Hold keeps the region's data in snap, to be sent under that key, to several receivers if necessary. Each
-// transfer calls pace, which may be nil. Hold replaces an earlier snapshot of that key. snap belongs to the
-// Manager from now on, also when Hold fails.
+// transfer calls pace, possibly from several goroutines; it may be nil. Hold replaces an earlier snapshot of
+// that key. snap belongs to the Manager from now on, also when Hold fails.
 //
 // The engine cannot free the disk space of data in a held snapshot, so the caller must call Delete or Sweep
 // later.

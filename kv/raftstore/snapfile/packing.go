@@ -24,6 +24,9 @@ type packing struct {
 	spare chan []byte
 	quit  chan struct{}
 	err   error
+	// pace precedes each write of a lane. If only the sending waited for it, the lanes would run at full speed
+	// until partsAhead parts are ready.
+	pace Pace
 	// sections are complete when parts is closed; section is the index of the one in progress.
 	sections [len(engine.DataCFs)]section
 	section  int
@@ -50,7 +53,7 @@ func (s *Stream) SendTables(form string) {
 	if !ok || packer.TableForm() != form {
 		return
 	}
-	p := newPacking(int64(len(magic) + headerLen + len(s.held.encoded)))
+	p := newPacking(int64(len(magic)+headerLen+len(s.held.encoded)), s.held.pace)
 	s.packing = p
 	region := s.held.region
 	go func() { // joined by stop
@@ -59,10 +62,10 @@ func (s *Stream) SendTables(form string) {
 	}()
 }
 
-func newPacking(offset int64) *packing {
+func newPacking(offset int64, pace Pace) *packing {
 	p := &packing{
 		parts: make(chan []byte, partsAhead), spare: make(chan []byte, partsAhead+engine.TableLanes+1),
-		quit: make(chan struct{}), offset: offset,
+		quit: make(chan struct{}), offset: offset, pace: pace,
 	}
 	for i := range p.lanes {
 		p.lanes[i] = lane{packing: p, number: i}
@@ -89,6 +92,14 @@ func (p *packing) pack(packer engine.Packer, all engine.Range) error {
 
 // Write puts a table's next bytes into blocks.
 func (l *lane) Write(b []byte) error {
+	select {
+	case <-l.quit: // at a slow pace, stop would wait long for the end of the block
+		return errStopped
+	default:
+	}
+	if err := l.pace(len(b)); err != nil {
+		return err
+	}
 	for len(b) > 0 {
 		if len(l.block) == partSize {
 			if err := l.hand(false); err != nil {
@@ -172,9 +183,6 @@ func (s *Stream) nextPart(b []byte) ([]byte, error) {
 	case !more:
 		s.footer.sections, s.ended = p.sections, true
 		return s.put(b, kindFooter, s.footer.encode())
-	}
-	if err := s.held.pace(len(block) - headerLen); err != nil {
-		return b, err
 	}
 	s.offset += int64(len(block))
 	if len(b) == 0 {

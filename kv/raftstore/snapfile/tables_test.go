@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"sync/atomic"
 	"testing"
 
 	"github.com/pingcap/errors"
@@ -194,20 +195,11 @@ func (m miscounting) Pack(cf engine.CF, r engine.Range, to [engine.TableLanes]en
 	return p, err
 }
 
-// A stream may be closed at any point: its packing ends with it, and the engine can be closed. An error that
-// ends the packing is the stream's error.
+// A stream may be closed at any point: its packing ends with it, and the engine can be closed.
 func TestPackingEndsWithItsStream(t *testing.T) {
 	from := openTableStore(t)
-	stop := errors.New("no more")
-	left := 5
-	from.fill(t, 8*partSize, func(int) error {
-		if left--; left < 0 {
-			return stop
-		}
-		return nil
-	})
+	from.fill(t, 8*partSize, nil)
 	for blocks := range 5 {
-		left = blocks
 		stream, err := from.OpenToSend(testKey)
 		require.NoError(t, err)
 		stream.SendTables(from.e.TableForm())
@@ -215,13 +207,40 @@ func TestPackingEndsWithItsStream(t *testing.T) {
 			_, err := stream.Next(nil)
 			require.NoError(t, err)
 		}
-		if blocks%2 == 0 {
-			_, err = stream.Next(nil)
-			require.ErrorIs(t, err, stop)
-		}
 		require.NoError(t, stream.Close())
 		require.NoError(t, stream.Close())
 	}
+}
+
+// The packing is what costs CPU time, so it must not run ahead of the pace, also while nobody reads the
+// stream. An error that ends the packing is the stream's error.
+func TestPackingWaitsForItsPace(t *testing.T) {
+	from := openTableStore(t)
+	stop := errors.New("no more")
+	var asked atomic.Int64
+	from.fill(t, 8*partSize, func(n int) error {
+		if asked.Add(int64(n)) > 3*partSize {
+			return stop
+		}
+		return nil
+	})
+	stream, err := from.OpenToSend(testKey)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, stream.Close()) }()
+	stream.SendTables(from.e.TableForm())
+	packed := 0
+	for part := range stream.packing.parts {
+		packed += len(part)
+	}
+	require.LessOrEqual(t, packed, 3*partSize)
+	_, err = io.ReadAll(stream)
+	require.ErrorIs(t, err, stop)
+}
+
+func TestAStoppedPackingDoesNotWaitForItsPace(t *testing.T) {
+	p := newPacking(0, func(int) error { return errors.New("it has waited") })
+	close(p.quit)
+	require.ErrorIs(t, p.lanes[0].Write([]byte("table")), errStopped)
 }
 
 // The end of a table is reported when all of it is verified, in whatever pieces the file arrives. A part with
@@ -266,7 +285,7 @@ func TestTableEndsOnceItIsVerified(t *testing.T) {
 
 // A table may end with an empty part.
 func TestEmptyLastPart(t *testing.T) {
-	p := newPacking(int64(len(magic)))
+	p := newPacking(int64(len(magic)), func(int) error { return nil })
 	l := &p.lanes[0]
 	require.NoError(t, l.Write([]byte("table")))
 	require.NoError(t, l.hand(false))
@@ -289,7 +308,7 @@ func TestEmptyLastPart(t *testing.T) {
 // Blocks of tables in two lanes are interleaved, each lane in its own order. A lane that does not exist is
 // refused.
 func TestLanesSideBySide(t *testing.T) {
-	p := newPacking(int64(len(magic)))
+	p := newPacking(int64(len(magic)), func(int) error { return nil })
 	for i := range 3 {
 		for n := range p.lanes {
 			l := &p.lanes[n]
