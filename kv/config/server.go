@@ -52,7 +52,8 @@ type Server struct {
 	// ConcurrentSendSnaps is the maximum number of snapshots that are sent at the same time.
 	ConcurrentSendSnaps int `toml:"concurrent-send-snap-limit"`
 	// SnapIOMaxBytesPerSec is the maximum amount of data of compressed snapshots that is sent in a second, and
-	// also the most that is received. 0 means no limit.
+	// also the most that is received. A store with a CPU quota below two cores sends proportionally less.
+	// 0 means no limit.
 	SnapIOMaxBytesPerSec Size `toml:"snap-io-max-bytes-per-sec"`
 	// ConcurrentRecvSnaps is the maximum number of snapshots that are received at the same time.
 	ConcurrentRecvSnaps int `toml:"concurrent-recv-snap-limit"`

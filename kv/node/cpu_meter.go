@@ -61,6 +61,14 @@ func startCPUMeter(cores int) cpuMeter {
 	return m
 }
 
+// quota returns the cores to which a control group caps the store, or 0 without a cap.
+func (m cpuMeter) quota() float64 {
+	if !m.capped {
+		return 0
+	}
+	return m.cores
+}
+
 // until returns the CPU use from the start of m to the start of next.
 func (m cpuMeter) until(next cpuMeter) *cpuUse {
 	window := float64(next.began.Sub(m.began))

@@ -49,6 +49,7 @@ type engines struct {
 	damage     damageReports
 	fault      engineFault
 	paced      atomic.Bool // see pacesBackgroundWork
+	resting    atomic.Bool // see enginesRest
 	compacting sync.Mutex  // held while an administrator compacts the store
 }
 
@@ -123,7 +124,7 @@ func (e *engines) openPebble(name string, cacheBytes int64, memTable config.Size
 	opts := pebbledb.Options{
 		Dir: dir, BlockCacheBytes: cacheBytes, Logger: e.logger.Named(name), OnFatal: e.fault.report,
 		MemTableBytes: int(memTable), MaxMemTables: config.MaxMemTables,
-		OnRest: e.onRest, MakeRoom: e.space.reserve.MakeRoom, Paced: e.paced.Load,
+		OnRest: e.onRest, MakeRoom: e.space.reserve.MakeRoom, Paced: e.resting.Load,
 		MayCompact:   func() bool { return e.space.reserve.MayCompact(e.space.flushes.Load()) },
 		MayReclaim:   func() bool { return e.space.reserve.MayReclaim(e.space.flushes.Load()) },
 		NoBlobFiles:  !e.cfg.Storage.SeparateLargeValues,

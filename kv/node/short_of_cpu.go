@@ -39,14 +39,25 @@ func readCPUTimes() (t cpuTimes) {
 // it must often wait for them: other processes share the cores, or a quota limits the store. The few waits of
 // an idle store mean nothing.
 func isShortOfCPU(t cpuTimes, interval time.Duration, cores float64) bool {
-	isIdle := t.ran.Seconds() < interval.Seconds()*min(cores/4, 0.05)
 	usesMost := t.ran.Seconds() >= interval.Seconds()*cores*0.8
-	return !isIdle && (usesMost || t.waited >= t.ran/4)
+	return !isIdle(t, interval, cores) && (usesMost || t.waited >= t.ran/4)
 }
 
-// pacesBackgroundWork reports whether flushes, compactions and counts of regions should rest most of the
-// time. Under a small quota each of them takes half of the store's CPU time while it runs. Clients of many
-// stores then gather at the slow one, and in a large cluster nearly always some store is slow.
+func isIdle(t cpuTimes, interval time.Duration, cores float64) bool {
+	return t.ran.Seconds() < interval.Seconds()*min(cores/4, 0.05)
+}
+
+// enginesRest reports whether flushes and compactions should rest most of the time. At full speed, one of
+// them alone uses up a quota of less than a core, and the kernel then stops the whole store in each period.
+// That also delays the clients of a store that has CPU time to spare on average. A repair causes such
+// compactions on all stores at once, because the tables of a snapshot usually enter level 0.
+func enginesRest(t cpuTimes, interval time.Duration, cores float64) bool {
+	return cores < 1 && !isIdle(t, interval, cores)
+}
+
+// pacesBackgroundWork reports whether counts of regions, heartbeats and Go's collections should make way for
+// requests too. Under a small quota such work takes half of the store's CPU time while it runs. Clients of
+// many stores then gather at the slow one, and in a large cluster nearly always some store is slow.
 func pacesBackgroundWork(shortOfCPU bool, cores float64) bool { return shortOfCPU && cores <= 0.5 }
 
 // heartbeatDelay returns the transport's HeartbeatDelay. Heartbeats wait while the background work is paced.
@@ -71,14 +82,17 @@ func heartbeatDelay(c *config.Raftstore, paced func() bool) func() time.Duration
 func (n *Node) watchCPU(ctx context.Context) {
 	before, since := readCPUTimes(), time.Now()
 	meter := startCPUMeter(n.cores)
-	defer n.engines.paced.Store(false) // the engines wait for their compactions when they close
+	defer n.engines.resting.Store(false) // the engines wait for their compactions when they close
 	for wait.Sleep(ctx, cpuInterval) {
 		now := readCPUTimes()
-		short := isShortOfCPU(cpuTimes{now.ran - before.ran, now.waited - before.waited}, time.Since(since), meter.cores)
+		times, interval := cpuTimes{now.ran - before.ran, now.waited - before.waited}, time.Since(since)
+		short := isShortOfCPU(times, interval, meter.cores)
 		n.store.SetCores(meter.cores)
+		n.store.SetCPUQuota(meter.quota())
 		n.store.SetShortOfCPU(short)
 		n.server.SetShortOfCPU(short)
 		n.engines.paced.Store(pacesBackgroundWork(short, meter.cores))
+		n.engines.resting.Store(enginesRest(times, interval, meter.cores))
 		before, since = now, time.Now()
 		if since.Sub(meter.began) >= cpuWindow {
 			next := startCPUMeter(n.cores)

@@ -38,6 +38,14 @@ func TestACappedStoreIsShortOfCPU(t *testing.T) {
 	require.False(t, isShortOfCPU(cpuTimes{ran: 80 * time.Millisecond}, time.Second, 0.16))
 }
 
+func TestEnginesRestUnderAQuotaOfLessThanACore(t *testing.T) {
+	light, idle := cpuTimes{ran: 200 * time.Millisecond}, cpuTimes{ran: 10 * time.Millisecond}
+	require.False(t, isShortOfCPU(light, time.Second, 0.8))
+	require.True(t, enginesRest(light, time.Second, 0.8))
+	require.False(t, enginesRest(idle, time.Second, 0.8))
+	require.False(t, enginesRest(light, time.Second, 1))
+}
+
 func TestOnlyABusyStoreWithASmallQuotaPacesItsBackgroundWork(t *testing.T) {
 	require.True(t, pacesBackgroundWork(true, 0.5))
 	require.False(t, pacesBackgroundWork(true, 1))
