@@ -212,6 +212,11 @@ func (k *ruleCheck) fill(rf *placement.RuleFit) *operator.Operator {
 		rest := slices.DeleteFunc(present(k.r), func(t operator.Target) bool { return t.Store == p.StoreId })
 		return k.build("remove-stuck-peer", fmt.Sprintf("rm peer: store [%d]", p.StoreId), rest, 0)
 	}
+	if !k.ctl.MayRepair(k.r, k.now) {
+		k.weakest.note(k.r.ID(), k.tolerance())
+		k.reasons.note(k.r.ID(), ruleChecker, "repairs begin one after another, and it waits for its turn", k.now)
+		return nil
+	}
 	role := metapb.PeerRole_Voter
 	if rf.Rule.Role == placement.Learner {
 		role = metapb.PeerRole_Learner

@@ -80,6 +80,19 @@ func TestRepairGrowsWithTheLivingStores(t *testing.T) {
 	requireWhole(t, c, 3)
 }
 
+// The limits of five stores would let 15 repairs begin in the same instant.
+func TestRepairsBeginOneAfterAnother(t *testing.T) {
+	c := spread(schedsim.Config{Schedule: withDefaultLimits()}, 6, 48)
+	c.Run(2*time.Minute, nil)
+	c.Kill(4)
+	adds := c.Orders["add"]
+	require.True(t, c.Run(5*time.Minute, func() bool { return c.Orders["add"] > adds }))
+	c.Run(time.Second, nil)
+	require.LessOrEqual(t, c.Orders["add"]-adds, 4)
+	c.Run(15*time.Second, nil)
+	require.Equal(t, 24, c.Orders["add"]-adds, "the stores' limits allow all of them by now")
+}
+
 // The regions that have lost a replica come before those that only leave a drained store. Heartbeats
 // arrive between the ticks, as in a large cluster, and must not take what the limits allow by then.
 func TestTheWeakestRegionsAreRepairedFirst(t *testing.T) {

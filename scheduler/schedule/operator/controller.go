@@ -42,6 +42,7 @@ type Controller struct {
 	byRegion map[uint64]*Operator
 	counts   [kinds]int
 	quotas   map[quotaKey]*quota
+	repairs  quota    // see repairQuota
 	history  []Record // the latest one is the last
 	ends     [Replaced + 1]uint64
 	// limited counts the operators that a store's limit has delayed, by description.
