@@ -11,10 +11,11 @@
 # The environment may set:
 #
 #   CORES   the cap of a store: 0.16. In stores and ceiling it is 0.12, so that two cores have room for the clients
-#   RUN     the seconds of one figure: 30, and 10 in stores and ceiling
+#   RUN     the seconds of one figure: 10 in stores and ceiling, 30 in balance and 60 in repair
 #   TURNS   the turns of stores and ceiling: 21
 #   ROUNDS  the figures of each load of balance: 20
 #   COUNTS  the numbers of stores in stores: "3 9"
+#   REGIONS the number of regions in repair: 192
 #   WEIGHT  the stores' CPU weight beside other processes: 1000, so that they get their quotas before the clients run
 set -euo pipefail
 export LC_ALL=C
@@ -78,8 +79,10 @@ start_capped() {
 bank() { "$shoal" bench txn --pd "${pd[capped]}" --client shoal --keys $keys -q -o json "$@"; }
 load() { bank --warmup 0s --duration 1ms "$@" >/dev/null; }
 
-# figure NAME FLAG... prints a figure of a run of transfers, and fails if one of them has failed.
-figure() { bank --loaded "${@:2}" | jq ".total | if .errors > 0 then error(\"transfers have failed\") else .$1 | round end"; }
+# total NAME prints a figure of the result of transfers, and fails if one of them has failed.
+total() { jq ".total | if .errors > 0 then error(\"transfers have failed\") else .$1 | round end"; }
+# figure NAME FLAG... runs transfers, and prints such a figure.
+figure() { bank --loaded "${@:2}" | total "$1"; }
 transfers() { figure per_second --clients $((32 * ${#stores[@]})) --warmup 1s --duration $((run - 1))s; }
 zipfian_gets() { bin/zipfgets -pd "${pd[capped]}" -keys $keys -clients $((32 * ${#stores[@]})) -duration "${run}s"; }
 
@@ -180,29 +183,42 @@ part_balance() {
 	stop_capped
 }
 
+# p99_of_repair STORE FLAG... declares a killed store lost, and prints the p99 of transfers until it has no replica left.
+p99_of_repair() {
+	local job began=$SECONDS
+	"$shoal" bench txn --pd "${pd[capped]}" --client shoal --keys "$keys" -q -o json --loaded "${@:2}" --duration 15m \
+		>"$work/repair.json" &
+	job=$!
+	sleep 1 # the warm-up
+	ctl capped config set max-store-down-time 10s >/dev/null
+	while holds capped "store/$1" '.status.region_count > 0' && ((SECONDS - began < 600)); do sleep 1; done
+	kill $job # it prints the result of the time so far
+	wait $job || return
+	holds capped "store/$1" '.status.region_count // 0 | . == 0' || fail "$(ctl capped explain balance)"
+	total p99_us <"$work/repair.json"
+}
+
 # The regions exceed 1 MiB, so the stores' limits apply. The figures omit the elections after the kill.
+# All stores flush and compact at about the same time, every 45 seconds at 250 transfers a second. A shorter figure would
+# mostly show whether that time fell into it. So there are enough regions for a repair of a minute.
 part_repair() {
-	local lost before without during replicas began rate
+	local lost before without during replicas began rate keys=300000
 	rate=$(jq -n "$cores * 312.5 | round")
 	local flags=(--value-size 1024 --rate "$rate" --clients 64 --warmup 1s)
-	start_divided 6 48 --value-size 1024
+	start_divided 6 "${REGIONS:-192}" --value-size 1024
 	figure p99_us "${flags[@]}" --duration 10s >/dev/null
 	retry holds capped operators 'length == 0'
 	before=$(figure p99_us "${flags[@]}" --duration "${run}s")
+	printf '\np99 of %d transfers a second on six stores: %.1f ms\n' "$rate" "${before}e-3"
 	lost=$(store_at capped "127.0.0.1:$((2379 + offset + 2))")
 	{ kill -KILL "${stores[0]}"; wait "${stores[0]}" || true; } 2>/dev/null
 	retry holds capped "store/$lost" '.store.state_name != "Up"'
 	without=$(figure p99_us "${flags[@]}" --duration "${run}s")
+	printf 'on five stores, before the repair: %.1f ms\n' "${without}e-3"
 	replicas=$(api capped "store/$lost" | jq .status.region_count) began=$SECONDS
-	printf '\np99 of %d transfers a second on six stores: %d ms\n' "$rate" $((before / 1000))
-	printf 'on five stores, before the repair: %d ms\n' $((without / 1000))
-	ctl capped config set max-store-down-time 10s >/dev/null
-	while holds capped "store/$lost" '.status.region_count > 0'; do
-		((SECONDS - began < 600)) || fail "$(ctl capped explain balance)"
-		during=$(figure p99_us "${flags[@]}" --warmup 200ms --duration 10s)
-		printf 'until %d s of the repair of %d replicas: %d ms, %.2f times as much\n' $((SECONDS - began)) "$replicas" \
-			$((during / 1000)) "$(jq -n "$during / $before")"
-	done
+	during=$(p99_of_repair "$lost" "${flags[@]}")
+	printf 'during the repair of %d replicas in %d s: %.1f ms, %.2f times as much as on six stores\n' "$replicas" \
+		$((SECONDS - began)) "${during}e-3" "$(jq -n "$during / $before")"
 	stop_capped
 }
 
@@ -213,6 +229,7 @@ done
 for part; do
 	case $part in
 	stores | ceiling) cores=${CORES:-0.12} run=${RUN:-10} ;;
+	repair) cores=${CORES:-0.16} run=${RUN:-60} ;;
 	*) cores=${CORES:-0.16} run=${RUN:-30} ;;
 	esac
 	printf '\nIn the part %s, each store may use %s cores.\n' "$part" "$cores"
