@@ -15,12 +15,12 @@ const (
 	// throttleBurst is the time whose bytes may pass at once. With a long burst, a store would read a small
 	// region without a pause, and its clients would wait meanwhile.
 	throttleBurst = 10 * time.Millisecond
-	// fullRateCores is the CPU quota below which the rates shrink in proportion to the quota. When background
+	// fullRateCores is the CPU quota below which a rate shrinks in proportion to the quota. When background
 	// work uses up the quota of a period, the kernel stops the whole process.
 	fullRateCores = 2
-	// leastBytesPerSec is the rate below which no quota lowers a limit. It lets the replicas of a region of the
-	// default size report their hashes while their leader still collects them (machine/op_heal.go).
-	leastBytesPerSec = 2 << 20
+	// leastBytesPerSec is the rate below which no quota lowers a limit. A slower sender could not work off its
+	// queue of snapshots before the scheduler gives up their operators.
+	leastBytesPerSec = 10 << 20
 )
 
 // throttle limits the bytes per second of one kind of background work.
@@ -89,8 +89,6 @@ func (t *throttle) pace(wanted func() bool) snapfile.Pace {
 var errUnwanted = errors.New("the peer that needed it is gone")
 
 // SetCPUQuota reports the number of cores to which a control group caps the store, or 0 without a cap. Below
-// two cores, the store reads regions more slowly for its snapshots, comparisons and regular counts.
-func (s *Store) SetCPUQuota(cores float64) {
-	s.snapshotThrottle.setCPUQuota(cores)
-	s.hashThrottle.setCPUQuota(cores)
-}
+// two cores, the store sends its snapshots more slowly. Comparisons keep their rate, because an administrator
+// or a damaged replica may be waiting for the verdict.
+func (s *Store) SetCPUQuota(cores float64) { s.snapshotThrottle.setCPUQuota(cores) }

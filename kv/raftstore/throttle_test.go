@@ -34,7 +34,7 @@ func TestASmallCPUQuotaLowersTheRateOfAThrottle(t *testing.T) {
 		{"a large quota", 100, 8, 100},
 		{"two cores", 100, 2, 100},
 		{"half a core", 100, 0.5, 25},
-		{"the least rate", 32, 0.01, 2},
+		{"the least rate", 100, 0.01, 10},
 		{"a limit below the least rate", 1, 0.5, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -45,4 +45,13 @@ func TestASmallCPUQuotaLowersTheRateOfAThrottle(t *testing.T) {
 			require.InEpsilon(t, c.want, 100/timeFor(t, th, 100*mib).Seconds(), 0.02, c.name)
 		})
 	}
+}
+
+func TestACPUQuotaSlowsSnapshotsButNoComparisons(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &Store{snapshotThrottle: newThrottle(t.Context(), 32<<20), hashThrottle: newThrottle(t.Context(), 32<<20)}
+		s.SetCPUQuota(1)
+		require.Equal(t, 2*time.Second-throttleBurst, timeFor(t, s.snapshotThrottle, 32<<20))
+		require.Equal(t, time.Second-throttleBurst, timeFor(t, s.hashThrottle, 32<<20))
+	})
 }
