@@ -214,9 +214,10 @@ func (k *ruleCheck) fill(rf *placement.RuleFit) *operator.Operator {
 	}
 	if !k.ctl.MayRepair(k.r, k.now) {
 		k.weakest.note(k.r.ID(), k.tolerance())
-		k.reasons.note(k.r.ID(), ruleChecker, "repairs begin one after another, and it waits for its turn", k.now)
+		k.reasons.note(k.r.ID(), ruleChecker, "repairs begin one after another, so that they disturb clients less", k.now)
 		return nil
 	}
+	k.reasons.clear(k.r.ID()) // the region is not checked again while its copy runs
 	role := metapb.PeerRole_Voter
 	if rf.Rule.Role == placement.Learner {
 		role = metapb.PeerRole_Learner

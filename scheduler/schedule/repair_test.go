@@ -93,6 +93,17 @@ func TestRepairsBeginOneAfterAnother(t *testing.T) {
 	require.Equal(t, 24, c.Orders["add"]-adds, "the stores' limits allow all of them by now")
 }
 
+func TestARegionWhoseCopyRunsWaitsForNothing(t *testing.T) {
+	c := spread(schedsim.Config{Schedule: withDefaultLimits()}, 6, 12)
+	c.Run(2*time.Minute, nil)
+	c.SetBandwidth(1 << 10)
+	c.Kill(4)
+	require.True(t, c.Run(5*time.Minute, func() bool { return len(c.Term.Schedule.Reasons()) > 0 }))
+	c.Run(time.Minute, nil)
+	require.Equal(t, 6, c.Term.Cluster.Tally(4).Regions, "no copy has ended")
+	require.Empty(t, c.Term.Schedule.Reasons())
+}
+
 // The regions that have lost a replica come before those that only leave a drained store. Heartbeats
 // arrive between the ticks, as in a large cluster, and must not take what the limits allow by then.
 func TestTheWeakestRegionsAreRepairedFirst(t *testing.T) {
