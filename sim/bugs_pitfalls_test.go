@@ -75,8 +75,8 @@ var pitfallBugs = []bug{
 			broken: "	return nil\n",
 			also: &bug{ // or the read is checked against the range in the grant
 				file:   "kv/storage/raftkv/raftkv.go",
-				old:    "done(&snapshot{snap, s, g.Region, before.PeerID, g.Term}, nil)",
-				broken: "done(&snapshot{snap, s, before.Region, before.PeerID, g.Term}, nil)",
+				old:    "done(&snapshot{snap, s, recorder, g.Region, before.PeerID, g.Term}, nil)",
+				broken: "done(&snapshot{snap, s, recorder, before.Region, before.PeerID, g.Term}, nil)",
 			},
 		},
 	},
