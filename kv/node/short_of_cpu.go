@@ -55,9 +55,9 @@ func enginesRest(t cpuTimes, interval time.Duration, cores float64) bool {
 	return cores < 1 && !isIdle(t, interval, cores)
 }
 
-// pacesBackgroundWork reports whether counts of regions, heartbeats and Go's collections should make way for
-// requests too. Under a small quota such work takes half of the store's CPU time while it runs. Clients of
-// many stores then gather at the slow one, and in a large cluster nearly always some store is slow.
+// pacesBackgroundWork reports whether the store paces its counts of regions, delays its heartbeats and times
+// Go's collections. Under a small quota such work takes half of the store's CPU time while it runs. Clients
+// of many stores then gather at the slow one, and in a large cluster nearly always some store is slow.
 func pacesBackgroundWork(shortOfCPU bool, cores float64) bool { return shortOfCPU && cores <= 0.5 }
 
 // heartbeatDelay returns the transport's HeartbeatDelay. Heartbeats wait while the background work is paced.

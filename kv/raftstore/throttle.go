@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// throttleBurst is the time whose bytes may pass at once. With a long burst, a store would read a small
-	// region without a pause, and its clients would wait meanwhile.
+	// throttleBurst is the size of a burst, as a time at the throttle's rate. With a long burst, a store would
+	// read a small region without a pause, and its clients would wait meanwhile.
 	throttleBurst = 10 * time.Millisecond
 	// fullRateCores is the CPU quota below which a rate shrinks in proportion to the quota. When background
 	// work uses up the quota of a period, the kernel stops the whole process.
 	fullRateCores = 2
-	// leastBytesPerSec is the rate below which no quota lowers a limit. A slower sender could not work off its
-	// queue of snapshots before the scheduler gives up their operators.
+	// leastBytesPerSec is the lowest rate to which a quota reduces a limit. At a lower rate, the operators of
+	// queued snapshots could time out before the store has sent them.
 	leastBytesPerSec = 10 << 20
 )
 
@@ -29,7 +29,7 @@ type throttle struct {
 	limiter *rate.Limiter
 
 	mu sync.Mutex
-	// For both of these, 0 means no limit.
+	// bytesPerSec is the configured rate, and cpuQuota is in cores. For both, 0 means no limit.
 	bytesPerSec, cpuQuota float64
 }
 

@@ -15,7 +15,8 @@ type quota struct {
 	at        time.Time
 }
 
-// refill lets the quota grow at a rate, up to the amount of the time burst, or to one peer if that is more.
+// refill adds the peers that the rate allows since the last call. The quota holds at most what the rate
+// allows in the time burst, or one peer if that is more.
 func (q *quota) refill(perMinute float64, burst time.Duration, now time.Time) {
 	most := max(1, perMinute*burst.Minutes())
 	if q.at.IsZero() {
@@ -27,7 +28,7 @@ func (q *quota) refill(perMinute float64, burst time.Duration, now time.Time) {
 }
 
 const (
-	// storeBurst is the time for which a store's unused quota adds up.
+	// storeBurst is the time for which a store's unused quota accumulates.
 	storeBurst = 15 * time.Second
 	// repairBurst is that time for the quota of repairs. It is the interval of the coordinator's ticks.
 	repairBurst = 100 * time.Millisecond
@@ -120,8 +121,8 @@ func (c *Controller) quota(k quotaKey, now time.Time) *quota {
 
 // repairQuota returns the quota that spreads the beginnings of repairs over time. All regions of a lost store
 // need their repair at the same moment. With the stores' quotas alone, each store would then send and receive
-// several snapshots at once, and its clients would wait. This quota grows faster than all of those together,
-// so they still decide how long a large repair takes.
+// several snapshots at once, and its clients would wait. This quota grows faster than the sum of the stores'
+// quotas, so the stores' limits still decide how long a large repair takes.
 func (c *Controller) repairQuota(now time.Time) *quota {
 	var sum float64
 	for _, s := range c.cl.Stores() {
@@ -145,7 +146,7 @@ func (c *Controller) MayRemove(store uint64, r *cluster.Region, now time.Time) b
 	return r.Load.Size < freeSize || c.removesFreely(store, now) || c.quota(quotaKey{store, removing}, now).has(1)
 }
 
-// MayRepair reports whether enough time has passed since the last repair began to begin that of a region.
+// MayRepair reports whether the quota of repairs allows a region's repair to begin now.
 func (c *Controller) MayRepair(r *cluster.Region, now time.Time) bool {
 	return r.Load.Size < freeSize || c.repairQuota(now).has(1)
 }
