@@ -3,14 +3,15 @@
 # stores add: capped.sh [PART...], by default all parts. It needs root, to create and remove control groups.
 #
 #   stores   transfers in 36 regions on three and on nine stores in turns, with 32 clients for each store
-#   ceiling  the same transfers in one cluster of three stores, and in three such clusters at once. They share only the
-#            machine, so the ratio of the two rates shows how much this machine lets three times the stores gain
+#   ceiling  the same transfers in turns in one cluster of three stores, in three such clusters at once, and on nine stores.
+#            The three clusters share only the machine, so they show how much it lets three times the stores gain
 #   balance  a new cluster of six stores without any setting, under uniform transfers and then under zipfian gets
 #   repair   the p99 of transfers at a fixed rate, before and while the replicas of a lost store are rebuilt
 #
 # The environment may set:
 #
 #   CORES   the cap of a store: 0.16. In stores and ceiling it is 0.12, so that two cores have room for the clients
+#   PERIOD  the milliseconds in which a store gets its share: 10. Linux requires a share of at least 1 ms
 #   RUN     the seconds of one figure: 10 in stores and ceiling, 30 in balance and 60 in repair
 #   TURNS   the turns of stores and ceiling: 21
 #   ROUNDS  the figures of each load of balance: 20
@@ -19,7 +20,7 @@
 #   WEIGHT  the stores' CPU weight beside other processes: 1000, so that they get their quotas before the clients run
 set -euo pipefail
 export LC_ALL=C
-turns=${TURNS:-21} rounds=${ROUNDS:-20} weight=${WEIGHT:-1000} keys=100000 period=10000
+turns=${TURNS:-21} rounds=${ROUNDS:-20} weight=${WEIGHT:-1000} keys=100000 period=$((${PERIOD:-10} * 1000))
 # shellcheck source=tools/bench/clusters.sh
 source "$(dirname "${BASH_SOURCE[0]}")/clusters.sh"
 needs curl jq
@@ -83,7 +84,8 @@ load() { bank --warmup 0s --duration 1ms "$@" >/dev/null; }
 total() { jq ".total | if .errors > 0 then error(\"transfers have failed\") else .$1 | round end"; }
 # figure NAME FLAG... runs transfers, and prints such a figure.
 figure() { bank --loaded "${@:2}" | total "$1"; }
-transfers() { figure per_second --clients $((32 * ${#stores[@]})) --warmup 1s --duration $((run - 1))s; }
+# transfers [N] prints the rate of a cluster of N stores, by default as many as are in stores.
+transfers() { figure per_second --clients $((32 * ${1:-${#stores[@]}})) --warmup 1s --duration $((run - 1))s; }
 zipfian_gets() { bin/zipfgets -pd "${pd[capped]}" -keys $keys -clients $((32 * ${#stores[@]})) -duration "${run}s"; }
 
 # start_divided N REGIONS [FLAG...] starts N stores, and caps them when the accounts are spread evenly.
@@ -137,35 +139,44 @@ part_stores() {
 	stop_capped
 }
 
-# transfers_in CLUSTER... prints the sum of the rates of clusters that run at the same time.
+# transfers_in N CLUSTER... prints the sum of the rates of clusters of N stores that run at the same time.
 transfers_in() {
 	local cluster job jobs=()
 	rm -f "$work"/*.rate
-	for cluster; do
+	for cluster in "${@:2}"; do
 		pd[capped]=${pd[$cluster]}
-		transfers >"$work/$cluster.rate" &
+		transfers "$1" >"$work/$cluster.rate" &
 		jobs+=($!)
 	done
 	for job in "${jobs[@]}"; do wait "$job" || return; done
 	jq -s add "$work"/*.rate
 }
 
-# A cap limits CPU time, but a busy machine does less in that time, because its cores share caches and memory.
+# A cap limits CPU time, but a busy machine does less in that time, because its cores share caches and memory. That effect
+# changes from minute to minute, so the nine stores run in the same turns.
 part_ceiling() {
-	local cluster turn alone together clusters=(a b c)
+	local cluster turn alone together nine clusters=(a b c)
+	start_divided 9 36
+	run=10 transfers >/dev/null
+	pd[nine]=${pd[capped]}
 	for cluster in "${clusters[@]}"; do
 		start_divided 3 36
 		pd[$cluster]=${pd[capped]}
 	done
-	run=10 transfers_in "${clusters[@]}" >/dev/null
-	printf '\n%-18s %12s %15s %7s\n' 'transfers a second' 'one cluster' 'three clusters' ratio
+	run=10 transfers_in 3 "${clusters[@]}" >/dev/null
+	printf '\n%-18s %12s %15s %12s\n' 'transfers a second' 'one cluster' 'three clusters' 'nine stores'
 	for turn in $(seq "$turns"); do
-		alone=$(transfers_in "${clusters[turn % 3]}")
-		together=$(transfers_in "${clusters[@]}")
-		printf '%-18s %12d %15d %7.2f\n' "turn $turn" "$alone" "$together" "$(jq -n "$together / $alone")"
+		alone=$(transfers_in 3 "${clusters[turn % 3]}")
+		together=$(transfers_in 3 "${clusters[@]}")
+		nine=$(transfers_in 9 nine)
+		printf '%-18s %12d %15d %12d\n' "turn $turn" "$alone" "$together" "$nine"
 		echo "[$together, $alone]" >>"$work/together.turns"
+		echo "[$nine, $alone]" >>"$work/nine.turns"
+		echo "[$nine, $together]" >>"$work/share.turns"
 	done
-	medians 'three clusters' "$work/together.turns"
+	medians 'three clusters ÷ one' "$work/together.turns"
+	medians 'nine stores ÷ one cluster' "$work/nine.turns"
+	medians 'nine stores ÷ three clusters' "$work/share.turns"
 	stop_capped
 }
 
