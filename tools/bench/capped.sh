@@ -20,10 +20,12 @@
 #   WEIGHT  the stores' CPU weight beside other processes: 1000, so that they get their quotas before the clients run
 set -euo pipefail
 export LC_ALL=C
-turns=${TURNS:-21} rounds=${ROUNDS:-20} weight=${WEIGHT:-1000} keys=100000 period=$((${PERIOD:-10} * 1000))
+turns=${TURNS:-21} rounds=${ROUNDS:-20} weight=${WEIGHT:-1000} keys=100000
 # shellcheck source=tools/bench/clusters.sh
 source "$(dirname "${BASH_SOURCE[0]}")/clusters.sh"
 needs curl jq
+[[ ${PERIOD:=10} =~ ^[1-9][0-9]{0,2}$ ]] || fail "PERIOD is $PERIOD. It must be a whole number of milliseconds, from 1 to 999."
+period=$((PERIOD * 1000))
 stores=() groups=() cgroups=/sys/fs/cgroup
 [ -e $cgroups/cgroup.controllers ] || cgroups+=/cpu # version 1
 trap 'stop_capped; rm -rf "$work"' EXIT
@@ -38,6 +40,7 @@ stop_capped() {
 cap() {
 	local group quota
 	quota=$(jq -n "$1 * $period | round")
+	((quota >= 1000)) || fail "$1 cores are less than 1 ms in $PERIOD ms, which Linux refuses. Raise CORES or PERIOD."
 	for group in "${groups[@]}"; do
 		if [ -e "$group/cpu.max" ]; then
 			echo "$quota $period" >"$group/cpu.max"
@@ -236,6 +239,7 @@ part_repair() {
 [ $# -gt 0 ] || set -- stores ceiling balance repair
 for part; do
 	declare -F "part_$part" >/dev/null || fail "There is no part $part: choose stores, ceiling, balance or repair."
+	[ "$part" != balance ] || [ -x bin/zipfgets ] || fail "bin/zipfgets is missing. make measure NAME=capped builds it."
 done
 for part; do
 	case $part in
