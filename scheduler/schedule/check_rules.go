@@ -447,13 +447,17 @@ func (k *ruleCheck) spread() *operator.Operator {
 	}
 	for i := range k.fit.Rules {
 		rf := &k.fit.Rules[i]
-		if len(rf.Rule.LocationLabels) == 0 || len(rf.Peers) < 2 {
+		labels := rf.Rule.LocationLabels
+		if len(labels) == 0 || len(rf.Peers) < 2 {
 			continue
 		}
 		var from *metapb.Peer
 		var to *cluster.Store
 		gain := 0.0
 		for _, p := range rf.Peers {
+			if placement.Isolated(labels, labels[0], k.cl.Store(p.StoreId), k.others(rf, p)) {
+				continue // no store is farther away, so the patrol need not examine them all
+			}
 			s, _, _ := k.choose(rf, p)
 			if s == nil {
 				continue
