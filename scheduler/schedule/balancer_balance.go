@@ -157,7 +157,7 @@ func (j *job) leaderTo(to *cluster.Store) bool {
 }
 
 // balanceRegion distributes regions by the stores' weights and free space: from the fullest store to the
-// emptiest that the rules allow.
+// emptiest that the rules allow. It also decides how many stores share a store's regions (copysets.go).
 type balanceRegion struct{}
 
 func (balanceRegion) schedule(j *job) {
@@ -196,10 +196,13 @@ func (j *job) balanceOneRegion() bool {
 			break
 		}
 		for range tries {
-			if r := j.movable(s); r != nil && j.regionFrom(r, s, targets) {
+			if r := j.movable(s); r != nil && (j.moveWhole(r, targets) || j.regionFrom(r, s, targets)) {
 				return true
 			}
 		}
+	}
+	if !j.limited && j.widen(stores, targets) {
+		return true
 	}
 	switch {
 	case len(stores) < 2:
@@ -267,6 +270,19 @@ func (c *Coordinator) asGood(r *cluster.Region, rules []*placement.Rule, from, t
 	if len(rules) == 1 && len(rules[0].LocationLabels) == 0 {
 		return rules[0].Admits(to)
 	}
+	moved := withPeerMoved(r, from, to)
+	before, after := placement.FitRegion(c.store, r, rules, use), placement.FitRegion(c.store, moved, rules, use)
+	for i := range before.Rules {
+		a, b := &after.Rules[i], &before.Rules[i]
+		if len(a.Peers) != len(b.Peers) || len(a.Wrong) > len(b.Wrong) || a.Isolation < b.Isolation {
+			return false
+		}
+	}
+	return true
+}
+
+// withPeerMoved returns a region as it would be with one of its peers on another store.
+func withPeerMoved(r *cluster.Region, from, to *cluster.Store) *cluster.Region {
 	moved := *r
 	moved.Meta = &metapb.Region{Id: r.ID(), StartKey: r.Meta.StartKey, EndKey: r.Meta.EndKey}
 	for _, p := range r.Meta.Peers {
@@ -276,12 +292,5 @@ func (c *Coordinator) asGood(r *cluster.Region, rules []*placement.Rule, from, t
 		}
 		moved.Meta.Peers = append(moved.Meta.Peers, &q)
 	}
-	before, after := placement.FitRegion(c.store, r, rules, use), placement.FitRegion(c.store, &moved, rules, use)
-	for i := range before.Rules {
-		a, b := &after.Rules[i], &before.Rules[i]
-		if len(a.Peers) != len(b.Peers) || len(a.Wrong) > len(b.Wrong) || a.Isolation < b.Isolation {
-			return false
-		}
-	}
-	return true
+	return &moved
 }

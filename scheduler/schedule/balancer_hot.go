@@ -30,7 +30,7 @@ func (hotRegion) schedule(j *job) {
 	}
 	j.idle("no store has much more load than the others, or moving its hot regions would not help")
 	for i, s := range l.stores {
-		if !j.hasHotRegions(s) || j.hotMoves.arriveAt(s) {
+		if !j.hasHotRegions(s) {
 			continue
 		}
 		p := j.reliefOf(s, l, j.now)

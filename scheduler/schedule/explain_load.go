@@ -64,6 +64,7 @@ var obstacles = map[registration.Obstacle]struct{ why, do string }{
 		"if this lasts, look for a few costly requests with `shoal ctl top`, such as scans over many deleted keys",
 	},
 	measuring: {why: "it has changed, or its load has not lasted long enough yet"},
+	moving:    {why: "another hot region can soon leave its store, which may be enough"},
 }
 
 // loadGap reports whether the load is balanced. If not, it explains why the busiest stores keep their load.

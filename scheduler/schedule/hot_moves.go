@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/scheduler/cluster"
-	"github.com/shoal-kv/shoal/scheduler/schedule/operator"
 )
 
 // After a move for its load, a region is not moved again for hotRest, so that a region whose move fails does
@@ -29,7 +28,6 @@ func (m hotMove) isTransfer() bool { return m.region.OnStore(m.to.ID()) != nil }
 
 // hotMoves remembers the recent moves of balance-hot-region.
 type hotMoves struct {
-	inFlight []hotMove
 	// left has the stores that each region has left, the latest last.
 	left map[uint64][]departure
 }
@@ -40,17 +38,8 @@ type departure struct {
 }
 
 func (h *hotMoves) note(m hotMove, now time.Time) {
-	h.inFlight = append(h.inFlight, m)
 	recent := slices.DeleteFunc(h.left[m.region.ID()], func(d departure) bool { return now.Sub(d.at) >= noReturn })
 	h.left[m.region.ID()] = append(recent, departure{m.from.ID(), now})
-}
-
-// dropEnded forgets the moves whose operators have ended.
-func (h *hotMoves) dropEnded(ctl *operator.Controller) {
-	h.inFlight = slices.DeleteFunc(h.inFlight, func(m hotMove) bool {
-		rec, runs := ctl.Of(m.region.ID())
-		return !runs || rec.Kind != operator.HotRegion
-	})
 }
 
 // dropOld forgets the regions that may move anywhere again.
@@ -60,12 +49,11 @@ func (h *hotMoves) dropOld(now time.Time) {
 
 // forbid reports whether a recent move keeps a region from moving to a store.
 func (h *hotMoves) forbid(r *cluster.Region, to *cluster.Store, now time.Time) bool {
-	return slices.ContainsFunc(h.left[r.ID()], func(d departure) bool {
-		return now.Sub(d.at) < hotRest || d.store == to.ID() && now.Sub(d.at) < noReturn
-	})
+	returns := func(d departure) bool { return d.store == to.ID() && now.Sub(d.at) < noReturn }
+	return h.rests(r, now) || slices.ContainsFunc(h.left[r.ID()], returns)
 }
 
-// arriveAt reports whether a move to a store is in flight. The new peer then counts twice for its load.
-func (h *hotMoves) arriveAt(s *cluster.Store) bool {
-	return slices.ContainsFunc(h.inFlight, func(m hotMove) bool { return m.to.ID() == s.ID() })
+// rests reports whether a recent move keeps a region from moving at all.
+func (h *hotMoves) rests(r *cluster.Region, now time.Time) bool {
+	return slices.ContainsFunc(h.left[r.ID()], func(d departure) bool { return now.Sub(d.at) < hotRest })
 }

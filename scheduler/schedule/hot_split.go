@@ -25,6 +25,7 @@ const (
 	throttling registration.Obstacle = "throttling"
 	noKey      registration.Obstacle = "no-key"
 	measuring  registration.Obstacle = "measuring"
+	moving     registration.Obstacle = "moving"
 )
 
 // refusalCost is the approximate CPU time of a request that a rate limit refuses, in microseconds.
@@ -57,10 +58,20 @@ func (p *relief) splitObstacle(r *cluster.Region, b registration.BusyRegion) reg
 		return noKey
 	case !p.hot(r.Cost.Heat) || !p.settled(r) || !p.splitsAt(r, b.SplitKey):
 		return measuring
+	case slices.ContainsFunc(p.regions, p.willMove):
+		return moving
 	case !slices.ContainsFunc(p.targets, takesPart):
 		return noTarget
 	}
 	return ""
+}
+
+// willMove reports whether a costly region's move would help, and only waits for the region's operator or for
+// the end of its rest. A split lasts as long as the load, so it must not take the place of such a move.
+func (p *relief) willMove(r *cluster.Region) bool {
+	waits := p.ctl.Has(r.ID()) || p.hotMoves.rests(r, p.now)
+	helps := func(to *cluster.Store) bool { return p.loads.gain(p.from, to, p.moveTo(r, to).cost) > 0 }
+	return waits && p.weighsOn(p.from, r.CostOn(p.from.ID())) && slices.ContainsFunc(p.targets, helps)
 }
 
 // storesForTwoPhases is the number of stores with spare CPU time that justifies a split after which many

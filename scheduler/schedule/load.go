@@ -37,22 +37,17 @@ type loads struct {
 	knowsCores bool
 }
 
-// loads returns the loads as they will be after the moves of hot regions that are in flight.
+// loads returns the loads as they will be after the operators in flight.
 func (c *Coordinator) loads(now time.Time) *loads {
 	l := &loads{cost: make(map[uint64]int64), knowsCores: true}
 	for _, s := range c.alive() {
 		if s.State(now) == cluster.Up {
 			l.stores = append(l.stores, s)
-			l.cost[s.ID()] = c.cl.Tally(s.ID()).Cost
+			l.cost[s.ID()] = c.comingCost(s)
 			l.knowsCores = l.knowsCores && s.Self.Load.Cores > 0
 		}
 	}
 	l.stores = slices.DeleteFunc(l.stores, c.holdsBack)
-	c.hotMoves.dropEnded(c.ctl)
-	for _, m := range c.hotMoves.inFlight {
-		l.cost[m.from.ID()] -= m.cost
-		l.cost[m.to.ID()] += m.cost
-	}
 	var cost, cores float64
 	for _, s := range l.stores {
 		cost, cores = cost+float64(l.cost[s.ID()]), cores+l.cores(s)
@@ -62,6 +57,12 @@ func (c *Coordinator) loads(now time.Time) *loads {
 	}
 	l.stores = ranked(l.stores, l.of)
 	return l
+}
+
+// comingCost returns the cost of a store's peers after the operators in flight. Those of all balancers count,
+// or each would move the same load.
+func (c *Coordinator) comingCost(s *cluster.Store) int64 {
+	return max(0, c.cl.Tally(s.ID()).Cost+c.ctl.Influences().Of(s.ID()).Cost)
 }
 
 func (l *loads) cores(s *cluster.Store) float64 {
@@ -110,8 +111,8 @@ func (c *Coordinator) unsettlesLoad(r *cluster.Region, from, to *cluster.Store, 
 		return false
 	}
 	l := loads{knowsCores: from.Self.Load.Cores > 0 && to.Self.Load.Cores > 0}
-	source := float64(c.cl.Tally(from.ID()).Cost) / l.cores(from)
-	target := float64(c.cl.Tally(to.ID()).Cost+cost) / l.cores(to)
+	source := float64(c.comingCost(from)) / l.cores(from)
+	target := float64(c.comingCost(to)+cost) / l.cores(to)
 	return target > (1+storeNoise/2)*source || c.hotMoves.forbid(r, to, now)
 }
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/proto/region"
@@ -145,6 +146,37 @@ func TestASplitThatCutsTransactionsGivesEachStoreOnePart(t *testing.T) {
 
 	c.SetDemand(nil)
 	require.True(t, c.Run(time.Hour, func() bool { return len(c.Regions()) == 1 }), "%d regions", len(c.Regions()))
+}
+
+// While slow copies run, some stores lead several parts and others none. That calls for no further move or split.
+func TestThePartsOfASplitWaitForTheirMoves(t *testing.T) {
+	for seed := range uint64(10) {
+		for _, bandwidth := range []float64{4 * mebibyte, mebibyte / 2} {
+			c := spread(schedsim.Config{
+				Schedule: schedule.DefaultConfig(), Seed: seed, Bandwidth: bandwidth, Cores: 0.9, RandomTransactions: true,
+			}, 6, 1)
+			c.Regions()[0].Load.Size = 60 * mebibyte
+			c.SetDemand(demand(600, 0, 48_000, 0))
+			c.Run(5*time.Minute, nil)
+			require.Len(t, c.Regions(), 6)
+			require.Equal(t, 9, c.Orders["add"])
+			require.InDelta(t, 1, c.Imbalance(), 0.01)
+		}
+	}
+}
+
+func TestASplitWaitsForAMoveThatIsDelayed(t *testing.T) {
+	c := withCores(4, 8)
+	c.Run(time.Minute, nil)
+	c.SetBandwidth(mebibyte / 32)
+	delayed := c.Regions()[4] // on the stores 1, 3 and 4
+	require.NoError(t, c.Term.Schedule.PlacePeer("by hand", delayed.Meta.Id, 3, 2, metapb.PeerRole_Voter, c.Now()))
+	c.SetDemand(append(demand(64, 160_000, 0, 0), demand(1, 20_000, 0, 4)...))
+	c.Run(3*time.Minute, nil)
+	require.Zero(t, c.Orders["split"])
+	require.Contains(t, balanceText(c), "another hot region can soon leave")
+	require.True(t, c.Run(5*time.Minute, func() bool { return c.Orders["split"] > 0 }))
+	require.NotEqual(t, uint64(1), c.Term.Cluster.Region(delayed.Meta.Id).LeaderStore())
 }
 
 func TestThePartsOfASplitThatCutsTransactions(t *testing.T) {

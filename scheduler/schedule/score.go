@@ -72,7 +72,12 @@ func (c *Coordinator) mayDifferByRounding(from, to *cluster.Store, w int64) bool
 
 // countScore is regionScore as if each region had the weight 1.
 func (c *Coordinator) countScore(s *cluster.Store, more int) float64 {
-	return c.scoreOf(s, int64(c.cl.Tally(s.ID()).Regions+c.ctl.Influences().Of(s.ID()).Regions+more))
+	return c.scoreOf(s, int64(c.regionCount(s)+more))
+}
+
+// regionCount returns the number of a store's regions after the operators in flight.
+func (c *Coordinator) regionCount(s *cluster.Store) int {
+	return c.cl.Tally(s.ID()).Regions + c.ctl.Influences().Of(s.ID()).Regions
 }
 
 // regionTolerance returns the difference between two stores' regions up to which nothing is moved.

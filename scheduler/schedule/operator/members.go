@@ -59,6 +59,8 @@ type Influence struct {
 	RegionWeight, LeaderWeight int64
 	// Arriving counts peers that will be added; the store receives a snapshot for each.
 	Arriving int
+	// Cost is the change of cluster.Tally's Cost.
+	Cost int64
 }
 
 // Influences are by store.

@@ -105,6 +105,11 @@ func TestBuild(t *testing.T) {
 			"use joint consensus, promote learner peer 1001 on store 4 to voter, demote voter peer 101 on store 1 to learner",
 			"leave joint state", "remove peer 101 on store 1",
 		}},
+		{"all for others", voters(5, 2, 1), targets(4, 5), true, 0, []string{
+			"add learner peer 1002 on store 5", "promote learner peer 1002 on store 5 to voter", "remove peer 101 on store 1",
+			"add learner peer 1001 on store 4", "promote learner peer 1001 on store 4 to voter",
+			"transfer leader from store 2 to store 5", "remove peer 102 on store 2",
+		}},
 		{"the only one", voters(5, 1), targets(2), true, 0, []string{
 			"add learner peer 1001 on store 2", "promote learner peer 1001 on store 2 to voter",
 			"transfer leader from store 1 to store 2", "remove peer 101 on store 1",

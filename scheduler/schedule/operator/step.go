@@ -85,6 +85,7 @@ func arrives(r *cluster.Region, p *metapb.Peer, on Influences) {
 	i := on.of(p.StoreId)
 	i.Regions++
 	i.RegionWeight += r.Weight()
+	i.Cost += r.Cost.Replica()
 	i.Arriving++
 }
 
@@ -258,8 +259,10 @@ func (s TransferLeader) influence(r *cluster.Region, on Influences) {
 	from, to := on.of(r.LeaderStore()), on.of(s.To)
 	from.Leaders--
 	from.LeaderWeight -= r.Weight()
+	from.Cost -= r.Cost.Leadership()
 	to.Leaders++
 	to.LeaderWeight += r.Weight()
+	to.Cost += r.Cost.Leadership()
 }
 
 // RemovePeer removes a peer.
@@ -283,6 +286,7 @@ func (s RemovePeer) influence(r *cluster.Region, on Influences) {
 	i := on.of(s.Peer.StoreId)
 	i.Regions--
 	i.RegionWeight -= r.Weight()
+	i.Cost -= r.Cost.Replica()
 }
 
 // Split splits a region, at keys or in the middle. It is done when the region's range has changed.

@@ -1,0 +1,152 @@
+package schedule
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/shoal-kv/shoal/scheduler/cluster"
+	"github.com/shoal-kv/shoal/scheduler/schedule/operator"
+	"github.com/shoal-kv/shoal/scheduler/schedule/placement"
+)
+
+// A store's partners are the stores with which it shares regions. With few partners, one frame of raft
+// messages serves many regions, so a write costs less. With many, more stores can rebuild a lost one. The
+// first matters while a store has little data, and the second when it has much. So balance-region fills new
+// stores in copysets, which are groups of stores with the same regions, and widens them when they have grown.
+
+// copysetWeight is the number of MiB up to which stores may have all their regions in common. Two partners
+// send that much within about 20 seconds.
+const copysetWeight = 4096
+
+// moveWhole moves all peers of a region at once, if each of these moves improves the balance.
+func (j *job) moveWhole(r *cluster.Region, targets []*cluster.Store) bool {
+	rules := j.rules.For(r.Meta.StartKey)
+	if len(rules) > 1 || len(r.Meta.Peers) < 2 || j.granted(r.LeaderStore()) {
+		return false
+	}
+	targets = j.copysetTargets(r, targets)
+	peers, moved := present(r), r
+	var sources, chosen []uint64
+	for i, p := range peers {
+		from := j.cl.Store(p.Store)
+		if from == nil || !j.hasLittleData(from) || !j.ctl.MayRemove(from.ID(), r, j.now) {
+			return false
+		}
+		at := slices.IndexFunc(targets, func(to *cluster.Store) bool {
+			return j.evens(from, to, r) && j.mayReplace(moved, rules, from, to)
+		})
+		if at < 0 {
+			return false
+		}
+		peers[i].Store = targets[at].ID()
+		moved = withPeerMoved(moved, from, targets[at])
+		sources, chosen = append(sources, from.ID()), append(chosen, targets[at].ID())
+	}
+	steps, err := operator.Build(r, peers, j.options())
+	if err != nil {
+		return false
+	}
+	brief := fmt.Sprintf("mv peer: store %v to %v", sources, chosen)
+	return j.add(operator.New(moveRegion, brief, operator.Region, operator.Low, r, steps...))
+}
+
+func (c *Coordinator) hasLittleData(s *cluster.Store) bool {
+	return c.cl.Tally(s.ID()).RegionWeight <= copysetWeight
+}
+
+// copysetTargets returns the stores that may get a whole region. The targets are ordered by ascending score.
+// Only those within one region of the emptiest remain, which single moves would fill next too. They must be
+// fit to lead, because the region takes its leadership along.
+//
+// The result begins with the fewest regions, and among those with the lowest ID. The stores of one move stay
+// neighbours in that order, and so get their next region together too. Their scores would not do, because
+// these differ by chance.
+func (j *job) copysetTargets(r *cluster.Region, targets []*cluster.Store) (list []*cluster.Store) {
+	for _, s := range targets {
+		if j.regionScore(s, -r.Weight()) > j.regionScore(targets[0], 0) {
+			break
+		}
+		if r.OnStore(s.ID()) == nil && s.Tuning.LeaderWeight > 0 && j.mayLead(s, j.now) == Open {
+			list = append(list, s)
+		}
+	}
+	slices.SortFunc(list, func(a, b *cluster.Store) int {
+		return cmp.Or(cmp.Compare(j.regionCount(a), j.regionCount(b)), cmp.Compare(a.ID(), b.ID()))
+	})
+	return list
+}
+
+// mayReplace reports whether the load, the target's limit and the rules allow the move of a peer.
+func (j *job) mayReplace(r *cluster.Region, rules []*placement.Rule, from, to *cluster.Store) bool {
+	return r.OnStore(to.ID()) == nil && !j.keepsPeer(r, from, to) && j.ctl.MayAdd(to.ID(), r, j.now) &&
+		j.asGood(r, rules, from, to)
+}
+
+// widen moves a peer away from a store that shares too much with one partner. The parts of a split keep their
+// stores, so a copyset would otherwise remain however large it becomes. Ordinary moves restore the balance
+// afterwards, and widen the placement further. The shared weights omit the operators in flight, so each store
+// takes part in one such move at a time.
+func (j *job) widen(stores, targets []*cluster.Store) bool {
+	for _, from := range stores {
+		if j.hasLittleData(from) || j.isChanging(from) {
+			continue
+		}
+		for range tries {
+			r := j.draw(from.ID(), cluster.Follows)
+			if r == nil {
+				break
+			}
+			partner := j.crowdedPartner(r, from, len(stores))
+			if partner != 0 && j.settled(r) && j.ctl.MayRemove(from.ID(), r, j.now) &&
+				j.separate(r, from, partner, targets) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func (c *Coordinator) isChanging(s *cluster.Store) bool {
+	coming := c.ctl.Influences().Of(s.ID())
+	return coming.Regions != 0 || coming.Arriving != 0
+}
+
+// crowdedPartner returns another store of a region that has more than twice its even share of a store's data,
+// and more than copysetWeight of it; 0 if there is none.
+func (c *Coordinator) crowdedPartner(r *cluster.Region, s *cluster.Store, stores int) uint64 {
+	even := float64(len(r.Meta.Peers)-1) / float64(stores-1)
+	for _, p := range r.Meta.Peers {
+		if c.cl.SharedWeight(s.ID(), p.StoreId) > copysetWeight && c.shareOn(p.StoreId, s) > 2*even {
+			return p.StoreId
+		}
+	}
+	return 0
+}
+
+// shareOn returns the share of a store's data that a partner has too.
+func (c *Coordinator) shareOn(partner uint64, s *cluster.Store) float64 {
+	return float64(c.cl.SharedWeight(s.ID(), partner)) / float64(max(1, c.cl.Tally(s.ID()).RegionWeight))
+}
+
+// separate moves a region's peer to the emptiest store that shares less than half as much with the partner.
+// Weights and placement rules can force all stores to share much with it, and nothing moves then (P7).
+func (j *job) separate(r *cluster.Region, from *cluster.Store, partner uint64, targets []*cluster.Store) bool {
+	rules := j.rules.For(r.Meta.StartKey)
+	for _, to := range targets {
+		if j.regionScore(to, -r.Weight()) > j.regionScore(from, 0) {
+			return false // the following stores are fuller
+		}
+		if 2*j.shareOn(partner, to) >= j.shareOn(partner, from) || !j.hasSpace(to) || j.isChanging(to) ||
+			!j.mayReplace(r, rules, from, to) {
+			continue
+		}
+		op, err := j.move(moveRegion, operator.Region, operator.Low, r, from.ID(), to.ID())
+		if err != nil {
+			return false
+		}
+		op.Brief += fmt.Sprintf(", because store %d shares too much data with store %d", from.ID(), partner)
+		return j.add(op)
+	}
+	return false
+}
