@@ -196,7 +196,7 @@ func (j *job) balanceOneRegion() bool {
 			break
 		}
 		for range tries {
-			if r := j.movable(s); r != nil && (j.moveWhole(r, targets) || j.regionFrom(r, s, targets)) {
+			if r := j.movable(s); r != nil && (j.moveWhole(r, s, targets) || j.regionFrom(r, s, targets)) {
 				return true
 			}
 		}

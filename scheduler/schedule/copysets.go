@@ -19,10 +19,11 @@ import (
 // send that much within about 20 seconds.
 const copysetWeight = 4096
 
-// moveWhole moves all peers of a region at once, if each of these moves improves the balance.
-func (j *job) moveWhole(r *cluster.Region, targets []*cluster.Store) bool {
+// moveWhole moves all peers of a region at once, if its peer on the source is worth a move, and the others
+// can follow.
+func (j *job) moveWhole(r *cluster.Region, source *cluster.Store, targets []*cluster.Store) bool {
 	rules := j.rules.For(r.Meta.StartKey)
-	if len(rules) > 1 || len(r.Meta.Peers) < 2 || j.granted(r.LeaderStore()) {
+	if len(rules) > 1 || len(r.Meta.Peers) < 2 || j.granted(r.LeaderStore()) || !j.evens(source, targets[0], r) {
 		return false
 	}
 	targets = j.copysetTargets(r, targets)
@@ -34,7 +35,7 @@ func (j *job) moveWhole(r *cluster.Region, targets []*cluster.Store) bool {
 			return false
 		}
 		at := slices.IndexFunc(targets, func(to *cluster.Store) bool {
-			return j.evens(from, to, r) && j.mayReplace(moved, rules, from, to)
+			return j.mayFollow(from, to, r) && j.mayReplace(moved, rules, from, to)
 		})
 		if at < 0 {
 			return false
@@ -49,6 +50,14 @@ func (j *job) moveWhole(r *cluster.Region, targets []*cluster.Store) bool {
 	}
 	brief := fmt.Sprintf("mv peer: store %v to %v", sources, chosen)
 	return j.add(operator.New(moveRegion, brief, operator.Region, operator.Low, r, steps...))
+}
+
+// mayFollow is evens for a peer of a whole region. On disks above high-space-ratio, equal stores have slightly
+// different scores, so the last region would be worth a move on only some stores of a copyset. So it is
+// enough if the move evens the numbers of regions, and does not make the scores less even.
+func (c *Coordinator) mayFollow(from, to *cluster.Store, r *cluster.Region) bool {
+	evensCounts := c.regionCount(from) >= c.regionCount(to)+2
+	return c.evens(from, to, r) || evensCounts && c.regionScore(from, 0) > c.regionScore(to, r.Weight())
 }
 
 func (c *Coordinator) hasLittleData(s *cluster.Store) bool {

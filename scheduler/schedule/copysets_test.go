@@ -2,6 +2,7 @@ package schedule_test
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -97,6 +98,18 @@ func TestNewStoresAreFilledInCopysets(t *testing.T) {
 		require.Equal(t, 72, c.Orders["add"], "no more than single moves need")
 		require.True(t, even(c, 0), "%+v", tallies(c))
 		requireNoFurtherMove(t, c)
+	}
+}
+
+func TestCopysetsFormAlthoughTheDisksDifferSlightly(t *testing.T) {
+	for seed := range uint64(10) {
+		c := onThreeOf(9, 0, 36, 0)
+		rng := rand.New(rand.NewPCG(seed, 0))
+		for id := uint64(1); id <= 9; id++ {
+			c.Store(id).Stats.Capacity, c.Store(id).Stats.Available = 1000<<30, 240<<30+rng.Uint64N(3<<30)
+		}
+		c.Run(time.Minute, nil)
+		require.Len(t, copysets(c), 3, "seed %d: %v", seed, copysets(c))
 	}
 }
 
