@@ -15,9 +15,16 @@ import (
 // first matters while a store has little data, and the second when it has much. So balance-region fills new
 // stores in copysets, which are groups of stores with the same regions, and widens them when they have grown.
 
-// copysetWeight is the number of MiB up to which stores may have all their regions in common. Two partners
-// send that much within about 20 seconds.
-const copysetWeight = 4096
+// In a copyset, only the partners can send the copies of a lost store, and only the other stores can receive
+// them. These limits keep that repair short.
+const (
+	// copysetWeight is the number of MiB up to which stores may have all their regions in common. Two partners
+	// send that much within about 20 seconds.
+	copysetWeight = 4096
+	// copysetRegions is the greatest number of regions of a store that gives away whole ones. With the default
+	// limits, three stores receive half of them within a minute.
+	copysetRegions = 64
+)
 
 // moveWhole moves all peers of a region at once, if its peer on the source is worth a move, and the others
 // can follow.
@@ -31,7 +38,7 @@ func (j *job) moveWhole(r *cluster.Region, source *cluster.Store, targets []*clu
 	var sources, chosen []uint64
 	for i, p := range peers {
 		from := j.cl.Store(p.Store)
-		if from == nil || !j.hasLittleData(from) || !j.ctl.MayRemove(from.ID(), r, j.now) {
+		if from == nil || !j.fitsCopyset(from) || !j.ctl.MayRemove(from.ID(), r, j.now) {
 			return false
 		}
 		at := slices.IndexFunc(targets, func(to *cluster.Store) bool {
@@ -60,8 +67,9 @@ func (c *Coordinator) mayFollow(from, to *cluster.Store, r *cluster.Region) bool
 	return c.evens(from, to, r) || evensCounts && c.regionScore(from, 0) > c.regionScore(to, r.Weight())
 }
 
-func (c *Coordinator) hasLittleData(s *cluster.Store) bool {
-	return c.cl.Tally(s.ID()).RegionWeight <= copysetWeight
+func (c *Coordinator) fitsCopyset(s *cluster.Store) bool {
+	t := c.cl.Tally(s.ID())
+	return t.RegionWeight <= copysetWeight && t.Regions <= copysetRegions
 }
 
 // copysetTargets returns the stores that may get a whole region. The targets are ordered by ascending score.
@@ -98,7 +106,7 @@ func (j *job) mayReplace(r *cluster.Region, rules []*placement.Rule, from, to *c
 // takes part in one such move at a time.
 func (j *job) widen(stores, targets []*cluster.Store) bool {
 	for _, from := range stores {
-		if j.hasLittleData(from) || j.isChanging(from) {
+		if j.cl.Tally(from.ID()).RegionWeight <= copysetWeight || j.isChanging(from) {
 			continue
 		}
 		for range tries {

@@ -124,21 +124,23 @@ func TestARegionThatMovesWholeStaysInAllZones(t *testing.T) {
 	require.Equal(t, map[string]int{"[1 2 3]": 12, "[4 6 8]": 12, "[5 7 9]": 12}, copysets(c))
 }
 
-func TestStoresWithMuchDataAreFilledPeerByPeer(t *testing.T) {
-	c := onThreeOf(9, 0, 180, 96*mebibyte)
-	c.Run(12*time.Minute, nil)
-	require.True(t, even(c, 0), "%+v", tallies(c))
-	require.LessOrEqual(t, greatestShare(c), 0.5)
-	require.Equal(t, 360, c.Orders["add"])
+func TestLargeStoresAreFilledPeerByPeer(t *testing.T) {
+	for regions, size := range map[int]uint64{48: 256 * mebibyte, 144: 0} {
+		c := onThreeOf(6, 0, regions, size)
+		c.Run(5*time.Minute, nil)
+		require.True(t, even(c, 0), "%+v", tallies(c))
+		require.Equal(t, c.Orders["add"], c.Orders["joint"], "a whole region moves without a joint configuration")
+		require.Equal(t, 3*regions/2, c.Orders["add"])
+	}
 }
 
 func TestWholeRegionsCauseNoMoreMovesBetweenUnequalStores(t *testing.T) {
-	c := onThreeOf(9, 0, 120, 0)
+	c := onThreeOf(9, 0, 60, 0)
 	for id, weight := range map[uint64]float64{7: 2, 8: 3, 9: 4} {
 		require.NoError(t, c.Save(c.Term.TuneStore(id, cluster.Tuning{LeaderWeight: 1, RegionWeight: weight})))
 	}
 	c.Run(3*time.Minute, nil)
-	require.InDelta(t, 288, c.Orders["add"], 6, "each of the first stores keeps 24 regions")
+	require.InDelta(t, 144, c.Orders["add"], 4, "each of the first stores keeps 12 regions")
 }
 
 func TestNoRegionMovesWholeToStoresThatShouldNotLead(t *testing.T) {
@@ -152,7 +154,7 @@ func TestNoRegionMovesWholeToStoresThatShouldNotLead(t *testing.T) {
 
 func TestCopysetsWidenWhileTheyGrow(t *testing.T) {
 	for _, shape := range []struct{ stores, zones int }{{6, 0}, {9, 0}, {9, 3}, {12, 0}} {
-		c := onThreeOf(shape.stores, shape.zones, 8*shape.stores, 0)
+		c := onThreeOf(shape.stores, shape.zones, 16*shape.stores/3, 0)
 		c.SetBandwidth(1024 * mebibyte)
 		c.Run(time.Minute, nil)
 		require.Len(t, copysets(c), shape.stores/3)
@@ -166,10 +168,10 @@ func TestCopysetsWidenWhileTheyGrow(t *testing.T) {
 			}
 			runInZones(t, c, 6*time.Minute)
 		}
-		growTo(170 * mebibyte)
-		require.Equal(t, filled, c.Orders["add"], "24 regions are still just below the limit")
+		growTo(256 * mebibyte)
+		require.Equal(t, filled, c.Orders["add"], "16 such regions just reach the limit")
 
-		growTo(600 * mebibyte)
+		growTo(900 * mebibyte)
 		require.LessOrEqual(t, greatestShare(c), 4/float64(shape.stores-1), "twice the even share, in %v", shape)
 		require.Less(t, c.Orders["add"]-filled, 2*len(c.Regions()), "of each region, one peer may stay")
 		require.True(t, even(c, 0), "%+v", tallies(c))
