@@ -26,6 +26,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/clusters.sh"
 needs curl jq
 [[ ${PERIOD:=10} =~ ^[1-9][0-9]{0,2}$ ]] || fail "PERIOD is $PERIOD. It must be a whole number of milliseconds, from 1 to 999."
 period=$((PERIOD * 1000))
+[[ ${CORES:-1} =~ ^[0-9]+(\.[0-9]+)?$ ]] || fail "CORES is $CORES. It must be a number such as 0.16."
 stores=() groups=() cgroups=/sys/fs/cgroup
 [ -e $cgroups/cgroup.controllers ] || cgroups+=/cpu # version 1
 trap 'stop_capped; rm -rf "$work"' EXIT
@@ -40,7 +41,6 @@ stop_capped() {
 cap() {
 	local group quota
 	quota=$(jq -n "$1 * $period | round")
-	((quota >= 1000)) || fail "$1 cores are less than 1 ms in $PERIOD ms, which Linux refuses. Raise CORES or PERIOD."
 	for group in "${groups[@]}"; do
 		if [ -e "$group/cpu.max" ]; then
 			echo "$quota $period" >"$group/cpu.max"
@@ -247,6 +247,8 @@ for part; do
 	repair) cores=${CORES:-0.16} run=${RUN:-60} ;;
 	*) cores=${CORES:-0.16} run=${RUN:-30} ;;
 	esac
+	(($(jq -n "$cores * $period | round") >= 1000)) ||
+		fail "$cores cores are less than 1 ms in $PERIOD ms, which Linux refuses. Raise CORES or PERIOD."
 	printf '\nIn the part %s, each store may use %s cores.\n' "$part" "$cores"
 	"part_$part"
 done
