@@ -137,6 +137,7 @@ func TestOperatorsAndTroublesArePlain(t *testing.T) {
 	b.Open(serve(t, func() dashboard.Source { return f }).URL+"/dashboard", 1440, 800, "light")
 	b.Becomes(`document.getElementById("live")?.textContent === "live" && strip?.buckets?.length === 10`)
 	require.Equal(t, "move a replica from store 1 to store 2", b.Eval(`told("mv peer: store [1] to [2]")`))
+	require.Equal(t, "move all replicas from stores 1, 2 to stores 4, 5", b.Eval(`told("mv peer: store [1 2] to [4 5]")`))
 	require.Equal(t, "split at given keys", b.Eval(`told("split: region 7 use policy USEKEY")`))
 	require.Contains(t, b.Text("tiles"), "room for 180 GiB", "three of four stores are up, each with 60 GiB")
 	for kind, want := range map[string]string{

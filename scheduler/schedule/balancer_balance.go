@@ -196,7 +196,7 @@ func (j *job) balanceOneRegion() bool {
 			break
 		}
 		for range tries {
-			if r := j.movable(s); r != nil && (j.moveWhole(r, s, targets) || j.regionFrom(r, s, targets)) {
+			if r := j.movable(s); r != nil && j.regionFrom(r, s, targets) {
 				return true
 			}
 		}
@@ -238,6 +238,9 @@ func (j *job) movable(s *cluster.Store) *cluster.Region {
 }
 
 func (j *job) regionFrom(r *cluster.Region, from *cluster.Store, targets []*cluster.Store) bool {
+	if m, ok := j.planWhole(r, from, targets); ok {
+		return j.moveWhole(r, m)
+	}
 	rules := j.rules.For(r.Meta.StartKey)
 	for _, to := range targets {
 		if !j.evens(from, to, r) {

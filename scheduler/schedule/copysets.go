@@ -7,7 +7,6 @@ import (
 
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/schedule/operator"
-	"github.com/shoal-kv/shoal/scheduler/schedule/placement"
 )
 
 // A store's partners are the stores with which it shares regions. With few partners, one frame of raft
@@ -26,42 +25,71 @@ const (
 	copysetRegions = 64
 )
 
-// moveWhole moves all peers of a region at once, if its peer on the source is worth a move, and the others
-// can follow.
-func (j *job) moveWhole(r *cluster.Region, source *cluster.Store, targets []*cluster.Store) bool {
+// wholeMove takes all peers of a region to other stores.
+type wholeMove struct {
+	// from has the region's stores in the order in which they are replaced, and to their replacements.
+	from, to []uint64
+	lead     uint64
+}
+
+// planWhole returns the move of a whole region, if its peer on the source is worth a move, and the others can
+// follow. It ignores the stores' quotas, because a single move in the meantime would mix the copysets.
+func (j *job) planWhole(r *cluster.Region, source *cluster.Store, targets []*cluster.Store) (m wholeMove, ok bool) {
 	rules := j.rules.For(r.Meta.StartKey)
 	if len(rules) > 1 || len(r.Meta.Peers) < 2 || j.granted(r.LeaderStore()) || !j.evens(source, targets[0], r) {
-		return false
+		return m, false
 	}
-	targets = j.copysetTargets(r, targets)
-	peers, moved := present(r), r
-	var sources, chosen []uint64
-	for i, p := range peers {
-		from := j.cl.Store(p.Store)
-		if from == nil || !j.fitsCopyset(from) || !j.ctl.MayRemove(from.ID(), r, j.now) {
-			return false
+	targets = j.copysetTargets(r, source, targets)
+	moved := r
+	for _, p := range operator.ReplacementOrder(r) {
+		from := j.cl.Store(p.StoreId)
+		if from == nil || !j.fitsCopyset(from) || !haveEqualLimits(from, source) {
+			return m, false
 		}
 		at := slices.IndexFunc(targets, func(to *cluster.Store) bool {
-			return j.mayFollow(from, to, r) && j.mayReplace(moved, rules, from, to)
+			return moved.OnStore(to.ID()) == nil && j.mayFollow(from, to, r) && j.asGood(moved, rules, from, to) &&
+				!j.unsettlesLoad(r, from, to, r.Cost.Replica(), j.now)
 		})
 		if at < 0 {
+			return m, false
+		}
+		moved = withPeerMoved(moved, from, targets[at])
+		m.from, m.to = append(m.from, from.ID()), append(m.to, targets[at].ID())
+	}
+	isTooBusy := func(to uint64) bool { return j.keepsPeer(r, j.cl.Store(r.LeaderStore()), j.cl.Store(to)) }
+	m.lead = j.bestLeader(slices.DeleteFunc(slices.Clone(m.to), isTooBusy))
+	return m, m.lead != 0
+}
+
+// haveEqualLimits is false if one store could delay the other's moves.
+func haveEqualLimits(a, b *cluster.Store) bool {
+	return a.Tuning.AddPeer == b.Tuning.AddPeer && a.Tuning.RemovePeer == b.Tuning.RemovePeer
+}
+
+// moveWhole starts the move, unless it must wait for a store's quota.
+func (j *job) moveWhole(r *cluster.Region, m wholeMove) bool {
+	peers := present(r)
+	for i, p := range peers {
+		peers[i].Store = m.to[slices.Index(m.from, p.Store)]
+		if !j.ctl.MayRemove(p.Store, r, j.now) || !j.ctl.MayAdd(peers[i].Store, r, j.now) {
+			j.limited = true
 			return false
 		}
-		peers[i].Store = targets[at].ID()
-		moved = withPeerMoved(moved, from, targets[at])
-		sources, chosen = append(sources, from.ID()), append(chosen, targets[at].ID())
 	}
-	steps, err := operator.Build(r, peers, j.options())
+	opts := j.options()
+	opts.Lead = m.lead
+	steps, err := operator.Build(r, peers, opts)
 	if err != nil {
+		j.idle("%s", err.Error())
 		return false
 	}
-	brief := fmt.Sprintf("mv peer: store %v to %v", sources, chosen)
+	brief := fmt.Sprintf("mv peer: store %v to %v", m.from, m.to)
 	return j.add(operator.New(moveRegion, brief, operator.Region, operator.Low, r, steps...))
 }
 
-// mayFollow is evens for a peer of a whole region. On disks above high-space-ratio, equal stores have slightly
-// different scores, so the last region would be worth a move on only some stores of a copyset. So it is
-// enough if the move evens the numbers of regions, and does not make the scores less even.
+// mayFollow is evens for a peer of a whole region. It is enough if the move evens the numbers of regions, and
+// does not make the scores less even. On disks above high-space-ratio, equal stores have slightly different
+// scores, so the last region would otherwise be worth a move on only some stores of a copyset.
 func (c *Coordinator) mayFollow(from, to *cluster.Store, r *cluster.Region) bool {
 	evensCounts := c.regionCount(from) >= c.regionCount(to)+2
 	return c.evens(from, to, r) || evensCounts && c.regionScore(from, 0) > c.regionScore(to, r.Weight())
@@ -79,12 +107,14 @@ func (c *Coordinator) fitsCopyset(s *cluster.Store) bool {
 // The result begins with the fewest regions, and among those with the lowest ID. The stores of one move stay
 // neighbours in that order, and so get their next region together too. Their scores would not do, because
 // these differ by chance.
-func (j *job) copysetTargets(r *cluster.Region, targets []*cluster.Store) (list []*cluster.Store) {
+func (j *job) copysetTargets(r *cluster.Region, source *cluster.Store, targets []*cluster.Store) []*cluster.Store {
+	var list []*cluster.Store
 	for _, s := range targets {
 		if j.regionScore(s, -r.Weight()) > j.regionScore(targets[0], 0) {
 			break
 		}
-		if r.OnStore(s.ID()) == nil && s.Tuning.LeaderWeight > 0 && j.mayLead(s, j.now) == Open {
+		mayLead := s.Tuning.LeaderWeight > 0 && j.mayLead(s, j.now) == Open
+		if r.OnStore(s.ID()) == nil && mayLead && haveEqualLimits(s, source) {
 			list = append(list, s)
 		}
 	}
@@ -92,12 +122,6 @@ func (j *job) copysetTargets(r *cluster.Region, targets []*cluster.Store) (list 
 		return cmp.Or(cmp.Compare(j.regionCount(a), j.regionCount(b)), cmp.Compare(a.ID(), b.ID()))
 	})
 	return list
-}
-
-// mayReplace reports whether the load, the target's limit and the rules allow the move of a peer.
-func (j *job) mayReplace(r *cluster.Region, rules []*placement.Rule, from, to *cluster.Store) bool {
-	return r.OnStore(to.ID()) == nil && !j.keepsPeer(r, from, to) && j.ctl.MayAdd(to.ID(), r, j.now) &&
-		j.asGood(r, rules, from, to)
 }
 
 // widen moves a peer away from a store that shares too much with one partner. The parts of a split keep their
@@ -154,8 +178,9 @@ func (j *job) separate(r *cluster.Region, from *cluster.Store, partner uint64, t
 		if j.regionScore(to, -r.Weight()) > j.regionScore(from, 0) {
 			return false // the following stores are fuller
 		}
-		if 2*j.shareOn(partner, to) >= j.shareOn(partner, from) || !j.hasSpace(to) || j.isChanging(to) ||
-			!j.mayReplace(r, rules, from, to) {
+		sharesLess := r.OnStore(to.ID()) == nil && 2*j.shareOn(partner, to) < j.shareOn(partner, from)
+		isFree := j.hasSpace(to) && !j.isChanging(to) && j.ctl.MayAdd(to.ID(), r, j.now)
+		if !sharesLess || !isFree || j.keepsPeer(r, from, to) || !j.asGood(r, rules, from, to) {
 			continue
 		}
 		op, err := j.move(moveRegion, operator.Region, operator.Low, r, from.ID(), to.ID())

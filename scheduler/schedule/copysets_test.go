@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -15,8 +16,8 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/schedule"
 )
 
-// onThreeOf returns a cluster of some stores, whose regions are all on the first three. With zones, store i is
-// in the zone i modulo their number.
+// onThreeOf returns a cluster of some stores, whose regions are all on the first three. With zones, store i
+// is in the zone i modulo their number.
 func onThreeOf(stores, zones, regions int, size uint64) *schedsim.Cluster {
 	cfg := schedule.DefaultConfig()
 	if zones > 0 {
@@ -68,7 +69,9 @@ func runInZones(t *testing.T, c *schedsim.Cluster, d time.Duration) {
 	zonesOf := func(r *schedsim.Region) int {
 		zones := make(map[string]bool)
 		for _, p := range r.Meta.Peers {
-			zones[c.Term.Cluster.Store(p.StoreId).Label("zone")] = true
+			if p.Role != metapb.PeerRole_Learner {
+				zones[c.Term.Cluster.Store(p.StoreId).Label("zone")] = true
+			}
 		}
 		return len(zones)
 	}
@@ -124,12 +127,46 @@ func TestARegionThatMovesWholeStaysInAllZones(t *testing.T) {
 	require.Equal(t, map[string]int{"[1 2 3]": 12, "[4 6 8]": 12, "[5 7 9]": 12}, copysets(c))
 }
 
+// With more zones than replicas, a peer may go to the zone that another one has just left.
+func TestARegionThatMovesWholeIsNeverTwiceInOneZone(t *testing.T) {
+	for _, zones := range []int{4, 5} {
+		for _, stores := range []int{6, 7, 9} {
+			runInZones(t, onThreeOf(stores, zones, 36, 50*mebibyte), 3*time.Minute)
+		}
+	}
+}
+
+func TestCopysetsFormUnderLoad(t *testing.T) {
+	c := onThreeOf(3, 0, 36, 50*mebibyte)
+	var all []int
+	for region := range 36 {
+		all = append(all, region)
+	}
+	c.SetDemand(demand(1, 200, 200, all...))
+	c.Run(2*time.Minute, nil)
+	for id := range uint64(3) {
+		c.Join(4+id, nil)
+	}
+	c.Run(5*time.Minute, nil)
+	require.GreaterOrEqual(t, copysets(c)["[4 5 6]"], 15, "%v", copysets(c))
+	require.Less(t, c.Imbalance(), 1.1)
+}
+
+func TestAStoreWithALowLimitDelaysNoOther(t *testing.T) {
+	c := onThreeOf(6, 0, 36, 50*mebibyte)
+	require.NoError(t, c.Save(c.Term.TuneStore(5, cluster.Tuning{LeaderWeight: 1, RegionWeight: 1, AddPeer: 0.1})))
+	c.Run(3*time.Minute, nil)
+	require.GreaterOrEqual(t, c.Term.Cluster.Tally(4).Regions, 18)
+}
+
 func TestLargeStoresAreFilledPeerByPeer(t *testing.T) {
 	for regions, size := range map[int]uint64{48: 256 * mebibyte, 144: 0} {
 		c := onThreeOf(6, 0, regions, size)
 		c.Run(5*time.Minute, nil)
 		require.True(t, even(c, 0), "%+v", tallies(c))
-		require.Equal(t, c.Orders["add"], c.Orders["joint"], "a whole region moves without a joint configuration")
+		for _, op := range c.Term.Schedule.Operators().History(0) {
+			require.NotRegexp(t, `\[\d+ \d+`, op.Brief)
+		}
 		require.Equal(t, 3*regions/2, c.Orders["add"])
 	}
 }
@@ -173,7 +210,7 @@ func TestCopysetsWidenWhileTheyGrow(t *testing.T) {
 
 		growTo(900 * mebibyte)
 		require.LessOrEqual(t, greatestShare(c), 4/float64(shape.stores-1), "twice the even share, in %v", shape)
-		require.Less(t, c.Orders["add"]-filled, 2*len(c.Regions()), "of each region, one peer may stay")
+		require.Less(t, c.Orders["add"]-filled, 3*len(c.Regions()), "fewer moves than replicas")
 		require.True(t, even(c, 0), "%+v", tallies(c))
 		requireWhole(t, c, 3)
 		requireNoFurtherMove(t, c)

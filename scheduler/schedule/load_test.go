@@ -148,7 +148,7 @@ func TestASplitThatCutsTransactionsGivesEachStoreOnePart(t *testing.T) {
 	require.True(t, c.Run(time.Hour, func() bool { return len(c.Regions()) == 1 }), "%d regions", len(c.Regions()))
 }
 
-// While slow copies run, some stores lead several parts and others none. That calls for no further move or split.
+// While slow copies run, some stores lead several parts and others none. That needs no further move or split.
 func TestThePartsOfASplitWaitForTheirMoves(t *testing.T) {
 	for seed := range uint64(10) {
 		for _, bandwidth := range []float64{4 * mebibyte, mebibyte / 2} {

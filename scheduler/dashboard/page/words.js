@@ -69,6 +69,8 @@ const start = hex => hex ? words(hex) : "the first key", end = hex => hex ? word
 // The API keeps PD's abbreviations, because programs parse them.
 const PLAIN = [
   [/mv peer: store \[(\d+)\] to \[(\d+)\]/g, "move a replica from store $1 to store $2"],
+  [/mv peer: store \[([\d ]+)\] to \[([\d ]+)\]/g,
+    (_, from, to) => `move all replicas from stores ${from.replaceAll(" ", ", ")} to stores ${to.replaceAll(" ", ", ")}`],
   [/rm peer: store \[(\d+)\]/g, "remove the replica on store $1"],
   [/add peer: store \[(\d+)\]/g, "add a replica on store $1"],
   [/transfer (?:hot read )?leader: store (\d+) to (\d+)/g, "move the leader from store $1 to store $2"],

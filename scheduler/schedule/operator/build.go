@@ -1,8 +1,6 @@
 package operator
 
 import (
-	"slices"
-
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
@@ -43,9 +41,12 @@ func Build(r *cluster.Region, targets []Target, opts Options) ([]Step, error) {
 		b.steps = append(b.steps, LeaveJoint{})
 	}
 	var err error
-	if opts.Joint && len(b.promote)+len(b.demote)+b.changedVoters() > 1 && b.stays() {
+	switch {
+	case b.replacesAll():
+		err = b.inPairs()
+	case opts.Joint && len(b.promote)+len(b.demote)+b.changedVoters() > 1 && b.stays():
 		err = b.joint()
-	} else {
+	default:
 		err = b.single()
 	}
 	if err == nil && opts.Lead != 0 && b.leader != opts.Lead {
@@ -187,7 +188,6 @@ func (b *builder) joint() error {
 
 // single changes one peer at a time; each addition comes before a removal.
 func (b *builder) single() error {
-	b.orderReplacements()
 	for i := range max(len(b.add), len(b.remove)) {
 		if i < len(b.add) {
 			b.addOne(b.add[i])
@@ -215,22 +215,6 @@ func (b *builder) single() error {
 		b.steps = append(b.steps, Demote{p})
 	}
 	return nil
-}
-
-// orderReplacements pairs the removals with the additions. A caller replaces peers in the order of the
-// region's list, each by one in a fitting location, so no zone lacks a replica in between. The leader's pair
-// comes last, so that it can choose its successor among all new peers.
-func (b *builder) orderReplacements() {
-	if len(b.add) != len(b.remove) {
-		return
-	}
-	position := func(p *metapb.Peer) int { return slices.Index(b.r.Meta.Peers, b.r.Peer(p.Id)) }
-	slices.SortFunc(b.remove, func(p, q *metapb.Peer) int { return position(p) - position(q) })
-	at := slices.IndexFunc(b.remove, func(p *metapb.Peer) bool { return p.StoreId == b.leader })
-	if last := len(b.remove) - 1; at >= 0 {
-		b.add[at], b.add[last] = b.add[last], b.add[at]
-		b.remove[at], b.remove[last] = b.remove[last], b.remove[at]
-	}
 }
 
 func (b *builder) addOne(p *metapb.Peer) {

@@ -330,11 +330,7 @@ func (c *Controller) Influences() Influences {
 		c.influences = make(Influences)
 		for _, o := range c.byRegion { // order-free: only sums
 			if r := c.cl.Region(o.Region); r != nil {
-				for _, s := range o.Steps[o.run.at:] {
-					if !s.Done(r) {
-						s.influence(r, c.influences)
-					}
-				}
+				c.influences.add(r, o.Steps[o.run.at:])
 			}
 		}
 	}

@@ -66,6 +66,21 @@ type Influence struct {
 // Influences are by store.
 type Influences map[uint64]*Influence
 
+// add adds the steps that remain of an operator. Of several transfers, only the last one counts, because each
+// takes the leadership from the present leader.
+func (on Influences) add(r *cluster.Region, steps []Step) {
+	transfers := func(s Step) bool {
+		_, ok := s.(TransferLeader)
+		return ok
+	}
+	for i, s := range steps {
+		isPassing := transfers(s) && slices.ContainsFunc(steps[i+1:], transfers)
+		if !isPassing && !s.Done(r) {
+			s.influence(r, on)
+		}
+	}
+}
+
 func (on Influences) of(store uint64) *Influence {
 	i := on[store]
 	if i == nil {

@@ -105,10 +105,18 @@ func TestBuild(t *testing.T) {
 			"use joint consensus, promote learner peer 1001 on store 4 to voter, demote voter peer 101 on store 1 to learner",
 			"leave joint state", "remove peer 101 on store 1",
 		}},
-		{"all for others", voters(5, 2, 1), targets(4, 5), true, 0, []string{
+		{"all for others", voters(5, 2, 1), targets(4, 5), false, 0, []string{
 			"add learner peer 1002 on store 5", "promote learner peer 1002 on store 5 to voter", "remove peer 101 on store 1",
 			"add learner peer 1001 on store 4", "promote learner peer 1001 on store 4 to voter",
 			"transfer leader from store 2 to store 5", "remove peer 102 on store 2",
+		}},
+		{"all for others, each at once", voters(5, 2, 1), targets(4, 5), true, 0, []string{
+			"add learner peer 1002 on store 5",
+			"use joint consensus, promote learner peer 1002 on store 5 to voter, demote voter peer 101 on store 1 to learner",
+			"leave joint state", "remove peer 101 on store 1",
+			"add learner peer 1001 on store 4", "transfer leader from store 2 to store 5",
+			"use joint consensus, promote learner peer 1001 on store 4 to voter, demote voter peer 102 on store 2 to learner",
+			"leave joint state", "remove peer 102 on store 2",
 		}},
 		{"the only one", voters(5, 1), targets(2), true, 0, []string{
 			"add learner peer 1001 on store 2", "promote learner peer 1001 on store 2 to voter",
@@ -383,6 +391,20 @@ func TestMergesComeInPairs(t *testing.T) {
 	_, c, from, _ = neighbours()
 	require.ErrorContains(t, c.Add(t0, from), "has an operator already")
 	require.Equal(t, 2, c.Count())
+}
+
+func TestALeadershipThatPassesThroughAStoreCountsOnce(t *testing.T) {
+	r := voters(5, 1, 2, 3)
+	r.Cost = cluster.Cost{Read: 1000, Write: 10}
+	opts := options(true)
+	opts.Lead = 4
+	steps, err := Build(r, targets(4, 2, 3), opts)
+	require.NoError(t, err)
+	on := make(Influences)
+	on.add(r, steps)
+	require.Equal(t, Influence{Regions: -1, Leaders: -1, RegionWeight: -1, LeaderWeight: -1, Cost: -1030}, on.Of(1))
+	require.Zero(t, on.Of(2))
+	require.Equal(t, int64(1030), on.Of(4).Cost)
 }
 
 func TestHistoryIsBounded(t *testing.T) {
