@@ -161,7 +161,9 @@ func paperKey(i int) []byte { return fmt.Appendf(nil, "%08d", i) }
 // placed returns the stores of the i-th region, the leader's first.
 func (f *schedsimFlags) placed(i int) []uint64 {
 	n := f.stores
-	return []uint64{uint64(i%n) + 1, uint64((i+1+i/n%(n-1))%n) + 1, uint64((i+1+(i/n+1)%(n-1))%n) + 1}
+	second := i / n % (n - 1)
+	third := (second + 1 + i/n%(n-2)) % (n - 1) // a fixed distance would make neighbours share too much data
+	return []uint64{uint64(i%n) + 1, uint64((i+1+second)%n) + 1, uint64((i+1+third)%n) + 1}
 }
 
 func (f *schedsimFlags) heartbeat(i int) []byte {
