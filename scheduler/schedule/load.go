@@ -123,9 +123,13 @@ func (j *job) keepsLeader(r *cluster.Region, from, to *cluster.Store) bool {
 }
 
 // keepsPeer is unsettlesLoad for the move of a peer. It is false if the source lacks space, because disk
-// space matters more than load.
+// space matters more than load. A peer that is a notable part of the source's load also stays until the
+// difference between the stores has lasted. Balance-region tries again and again, and would otherwise at some
+// moment find estimates whose noise allows the copy.
 func (j *job) keepsPeer(r *cluster.Region, from, to *cluster.Store) bool {
-	return j.hasSpace(from) && j.unsettlesLoad(r, from, to, r.CostOn(from.ID()), j.now)
+	cost := r.CostOn(from.ID())
+	mayBeNoise := r.Cost.Hot() && j.weighsOn(from, cost) && j.balancesLoad(j.now) && !j.overloadHasLasted(from, to)
+	return j.hasSpace(from) && (mayBeNoise || j.unsettlesLoad(r, from, to, cost, j.now))
 }
 
 // hasSpace reports whether a store has a region weight above 0 and enough free space. Only then may its load

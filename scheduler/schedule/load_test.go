@@ -112,6 +112,16 @@ func TestANewClusterSplitsForLoadAndMergesAgain(t *testing.T) {
 	require.True(t, c.Run(time.Hour, func() bool { return len(c.Regions()) == 1 }), "%d regions", len(c.Regions()))
 }
 
+// An even load can need uneven numbers of regions.
+func TestTheBalanceOfDataDoesNotUndoThatOfLoad(t *testing.T) {
+	for seed := range uint64(10) {
+		c := spread(schedsim.Config{Schedule: schedule.DefaultConfig(), Cores: 1, Seed: seed}, 6, 1)
+		c.Regions()[0].Load.Size = 250 * mebibyte
+		c.SetDemand(demand(256, 100_000, 60_000, 0))
+		require.Zero(t, c.Watch(45*time.Minute).Returns, "seed %d", seed)
+	}
+}
+
 // A slow store is short of CPU at a traffic that would not prevent a merge.
 func TestPartsAreNotMergedWhileTheirLoadLasts(t *testing.T) {
 	cfg := configured(func(c *schedule.Config) { c.SplitMergeInterval = schedule.Duration(time.Minute) })
