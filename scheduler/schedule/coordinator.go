@@ -297,7 +297,20 @@ func (c *Coordinator) forget(region uint64) {
 func (c *Coordinator) options() operator.Options {
 	return operator.Options{
 		Joint: c.cfg.EnableJointConsensus, Learners: c.cfg.EnableRaftLearner, NewID: c.newID, Best: c.bestLeader,
+		Distance: c.distanceFrom,
 	}
+}
+
+// distanceFrom returns how far a store is from others, by the location labels of a region's rules.
+func (c *Coordinator) distanceFrom(r *cluster.Region, store uint64, others []uint64) (sum float64) {
+	for _, rule := range c.rules.For(r.Meta.StartKey) {
+		for _, other := range others {
+			if a, b := c.cl.Store(store), c.cl.Store(other); a != nil && b != nil {
+				sum += placement.Distance(rule.LocationLabels, a, []*cluster.Store{b})
+			}
+		}
+	}
+	return sum
 }
 
 // divisions returns the keys inside [start, end), in order, at which a region must be split.

@@ -27,13 +27,13 @@ const (
 
 // wholeMove takes all peers of a region to other stores.
 type wholeMove struct {
-	// from has the region's stores in the order in which they are replaced, and to their replacements.
 	from, to []uint64
 	lead     uint64
 }
 
 // planWhole returns the move of a whole region, if its peer on the source is worth a move, and the others can
-// follow. It ignores the stores' quotas, because a single move in the meantime would mix the copysets.
+// follow. It ignores the stores' quotas, because a single move in the meantime would mix the copysets. All
+// its stores must therefore have equal limits, or the slowest one would delay the others.
 func (j *job) planWhole(r *cluster.Region, source *cluster.Store, targets []*cluster.Store) (m wholeMove, ok bool) {
 	rules := j.rules.For(r.Meta.StartKey)
 	if len(rules) > 1 || len(r.Meta.Peers) < 2 || j.granted(r.LeaderStore()) || !j.evens(source, targets[0], r) {
@@ -41,9 +41,9 @@ func (j *job) planWhole(r *cluster.Region, source *cluster.Store, targets []*clu
 	}
 	targets = j.copysetTargets(r, source, targets)
 	moved := r
-	for _, p := range operator.ReplacementOrder(r) {
+	for _, p := range r.Meta.Peers {
 		from := j.cl.Store(p.StoreId)
-		if from == nil || !j.fitsCopyset(from) || !haveEqualLimits(from, source) {
+		if from == nil || !j.fitsCopyset(from) || !j.ctl.HaveEqualLimits(from.ID(), source.ID()) {
 			return m, false
 		}
 		at := slices.IndexFunc(targets, func(to *cluster.Store) bool {
@@ -56,22 +56,18 @@ func (j *job) planWhole(r *cluster.Region, source *cluster.Store, targets []*clu
 		moved = withPeerMoved(moved, from, targets[at])
 		m.from, m.to = append(m.from, from.ID()), append(m.to, targets[at].ID())
 	}
-	isTooBusy := func(to uint64) bool { return j.keepsPeer(r, j.cl.Store(r.LeaderStore()), j.cl.Store(to)) }
+	leader := j.cl.Store(r.LeaderStore())
+	isTooBusy := func(to uint64) bool { return j.unsettlesLoad(r, leader, j.cl.Store(to), r.CostOn(leader.ID()), j.now) }
 	m.lead = j.bestLeader(slices.DeleteFunc(slices.Clone(m.to), isTooBusy))
 	return m, m.lead != 0
-}
-
-// haveEqualLimits is false if one store could delay the other's moves.
-func haveEqualLimits(a, b *cluster.Store) bool {
-	return a.Tuning.AddPeer == b.Tuning.AddPeer && a.Tuning.RemovePeer == b.Tuning.RemovePeer
 }
 
 // moveWhole starts the move, unless it must wait for a store's quota.
 func (j *job) moveWhole(r *cluster.Region, m wholeMove) bool {
 	peers := present(r)
-	for i, p := range peers {
-		peers[i].Store = m.to[slices.Index(m.from, p.Store)]
-		if !j.ctl.MayRemove(p.Store, r, j.now) || !j.ctl.MayAdd(peers[i].Store, r, j.now) {
+	for i := range peers {
+		peers[i].Store = m.to[i]
+		if !j.ctl.MayRemove(m.from[i], r, j.now) || !j.ctl.MayAdd(m.to[i], r, j.now) {
 			j.limited = true
 			return false
 		}
@@ -114,7 +110,7 @@ func (j *job) copysetTargets(r *cluster.Region, source *cluster.Store, targets [
 			break
 		}
 		mayLead := s.Tuning.LeaderWeight > 0 && j.mayLead(s, j.now) == Open
-		if r.OnStore(s.ID()) == nil && mayLead && haveEqualLimits(s, source) {
+		if r.OnStore(s.ID()) == nil && mayLead && j.ctl.HaveEqualLimits(s.ID(), source.ID()) {
 			list = append(list, s)
 		}
 	}

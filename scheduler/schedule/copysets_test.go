@@ -78,7 +78,7 @@ func runInZones(t *testing.T, c *schedsim.Cluster, d time.Duration) {
 	least := zonesOf(c.Regions()[0])
 	c.Run(d, func() bool {
 		for _, op := range c.Term.Schedule.Operators().Running() {
-			if zonesOf(c.Region(op.Region)) < least {
+			if r := c.Region(op.Region); r != nil && zonesOf(r) < least {
 				t.Fatalf("the region has left a zone: %v", op)
 			}
 		}
@@ -96,6 +96,8 @@ func requireNoFurtherMove(t *testing.T, c *schedsim.Cluster) {
 func TestNewStoresAreFilledInCopysets(t *testing.T) {
 	for _, size := range []uint64{0, 64 * mebibyte} { // the stores' limits apply only to the second
 		c := onThreeOf(9, 0, 36, size)
+		usual := cluster.Tuning{LeaderWeight: 1, RegionWeight: 1, AddPeer: schedule.DefaultConfig().StoreLimitAddPeer}
+		require.NoError(t, c.Save(c.Term.TuneStore(5, usual)))
 		c.Run(5*time.Minute, nil)
 		require.Equal(t, map[string]int{"[1 2 3]": 12, "[4 5 6]": 12, "[7 8 9]": 12}, copysets(c))
 		require.Equal(t, 72, c.Orders["add"], "no more than single moves need")
@@ -134,6 +136,15 @@ func TestARegionThatMovesWholeIsNeverTwiceInOneZone(t *testing.T) {
 			runInZones(t, onThreeOf(stores, zones, 36, 50*mebibyte), 3*time.Minute)
 		}
 	}
+}
+
+func TestARegionStaysInItsZonesWhileItMovesForAMerge(t *testing.T) {
+	c := onThreeOf(7, 4, 2, 50*mebibyte)
+	c.Split(2, 50*mebibyte, func(i int) []uint64 { return [][]uint64{{6, 4, 5}, {1, 2, 3}}[i] })
+	c.Run(time.Minute, nil)
+	require.NoError(t, c.Term.Schedule.MergeRegions(c.Regions()[0].Meta.Id, c.Regions()[1].Meta.Id, c.Now()))
+	runInZones(t, c, time.Minute)
+	require.Len(t, c.Regions(), 1)
 }
 
 func TestCopysetsFormUnderLoad(t *testing.T) {

@@ -21,6 +21,9 @@ type Options struct {
 	Best func(stores []uint64) uint64
 	// Lead is the store that must lead at the end; 0 allows any.
 	Lead uint64
+	// Distance returns how far a store is from others by a region's location labels. Without it, the new peers
+	// arrive in the order of the targets.
+	Distance func(r *cluster.Region, store uint64, from []uint64) float64
 }
 
 // Target is the required peer of a region on one store: a voter or a learner.
@@ -47,6 +50,7 @@ func Build(r *cluster.Region, targets []Target, opts Options) ([]Step, error) {
 	case opts.Joint && len(b.promote)+len(b.demote)+b.changedVoters() > 1 && b.stays():
 		err = b.joint()
 	default:
+		b.pairByLocation()
 		err = b.single()
 	}
 	if err == nil && opts.Lead != 0 && b.leader != opts.Lead {

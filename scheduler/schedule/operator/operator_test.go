@@ -1,12 +1,14 @@
 package operator
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
 
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 )
@@ -105,18 +107,18 @@ func TestBuild(t *testing.T) {
 			"use joint consensus, promote learner peer 1001 on store 4 to voter, demote voter peer 101 on store 1 to learner",
 			"leave joint state", "remove peer 101 on store 1",
 		}},
-		{"all for others", voters(5, 2, 1), targets(4, 5), false, 0, []string{
-			"add learner peer 1002 on store 5", "promote learner peer 1002 on store 5 to voter", "remove peer 101 on store 1",
-			"add learner peer 1001 on store 4", "promote learner peer 1001 on store 4 to voter",
-			"transfer leader from store 2 to store 5", "remove peer 102 on store 2",
+		{"all for others", voters(5, 1, 2), targets(4, 5), false, 0, []string{
+			"add learner peer 1001 on store 4", "promote learner peer 1001 on store 4 to voter", "remove peer 102 on store 2",
+			"add learner peer 1002 on store 5", "promote learner peer 1002 on store 5 to voter",
+			"transfer leader from store 1 to store 4", "remove peer 101 on store 1",
 		}},
-		{"all for others, each at once", voters(5, 2, 1), targets(4, 5), true, 0, []string{
+		{"all for others, each at once", voters(5, 1, 2), targets(4, 5), true, 5, []string{
 			"add learner peer 1002 on store 5",
-			"use joint consensus, promote learner peer 1002 on store 5 to voter, demote voter peer 101 on store 1 to learner",
-			"leave joint state", "remove peer 101 on store 1",
-			"add learner peer 1001 on store 4", "transfer leader from store 2 to store 5",
-			"use joint consensus, promote learner peer 1001 on store 4 to voter, demote voter peer 102 on store 2 to learner",
+			"use joint consensus, promote learner peer 1002 on store 5 to voter, demote voter peer 102 on store 2 to learner",
 			"leave joint state", "remove peer 102 on store 2",
+			"add learner peer 1001 on store 4", "transfer leader from store 1 to store 5",
+			"use joint consensus, promote learner peer 1001 on store 4 to voter, demote voter peer 101 on store 1 to learner",
+			"leave joint state", "remove peer 101 on store 1",
 		}},
 		{"the only one", voters(5, 1), targets(2), true, 0, []string{
 			"add learner peer 1001 on store 2", "promote learner peer 1001 on store 2 to voter",
@@ -391,6 +393,37 @@ func TestMergesComeInPairs(t *testing.T) {
 	_, c, from, _ = neighbours()
 	require.ErrorContains(t, c.Add(t0, from), "has an operator already")
 	require.Equal(t, 2, c.Count())
+}
+
+func TestVotersStayInDifferentZonesWhileSeveralAreReplaced(t *testing.T) {
+	const zones = 5
+	rapid.Check(t, func(rt *rapid.T) {
+		draw := func(name string) (stores []uint64) {
+			for _, zone := range rapid.Permutation([]uint64{0, 1, 2, 3, 4}).Draw(rt, name)[:3] {
+				stores = append(stores, zone+zones*rapid.Uint64Range(1, 2).Draw(rt, "host"))
+			}
+			return stores
+		}
+		r, to := voters(5, draw("before")...), draw("after")
+		opts := options(rapid.Bool().Draw(rt, "joint"))
+		opts.Lead = to[0]
+		opts.Distance = func(_ *cluster.Region, store uint64, from []uint64) float64 {
+			return float64(len(slices.DeleteFunc(slices.Clone(from), func(s uint64) bool { return s%zones == store%zones })))
+		}
+		steps, err := Build(r, targets(to...), opts)
+		require.NoError(rt, err)
+		state := membersOf(r)
+		for _, step := range steps {
+			state = step.after(state)
+			used := make(map[uint64]bool)
+			for _, m := range state.left() {
+				if m.role == metapb.PeerRole_Voter {
+					used[m.store%zones] = true
+				}
+			}
+			require.GreaterOrEqual(rt, len(used), 3, "after %v of %v", step, words(steps))
+		}
+	})
 }
 
 func TestALeadershipThatPassesThroughAStoreCountsOnce(t *testing.T) {
