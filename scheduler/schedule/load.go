@@ -128,7 +128,8 @@ func (j *job) keepsLeader(r *cluster.Region, from, to *cluster.Store) bool {
 // moment find estimates whose noise allows the copy.
 func (j *job) keepsPeer(r *cluster.Region, from, to *cluster.Store) bool {
 	cost := r.CostOn(from.ID())
-	mayBeNoise := r.Cost.Hot() && j.weighsOn(from, cost) && j.balancesLoad(j.now) && !j.overloadHasLasted(from, to)
+	isWatched := j.balancesLoad(j.now) && to.Tuning.LeaderWeight > 0 && !j.holdsBack(to) // see loads.targets
+	mayBeNoise := r.Cost.Hot() && j.weighsOn(from, cost) && isWatched && !j.overloadHasLasted(from, to)
 	return j.hasSpace(from) && (mayBeNoise || j.unsettlesLoad(r, from, to, cost, j.now))
 }
 

@@ -122,6 +122,16 @@ func TestTheBalanceOfDataDoesNotUndoThatOfLoad(t *testing.T) {
 	}
 }
 
+func TestANewStoreThatLeadsNothingGetsBusyRegions(t *testing.T) {
+	c := withCores(3, 4)
+	c.SetDemand(demand(1, 0, 3000, 0, 1, 2, 3))
+	c.Run(2*time.Minute, nil)
+	c.Join(4, nil)
+	require.NoError(t, c.Save(c.Term.TuneStore(4, cluster.Tuning{RegionWeight: 1})))
+	c.Run(2*time.Minute, nil)
+	require.GreaterOrEqual(t, c.Term.Cluster.Tally(4).Regions, 2)
+}
+
 // A slow store is short of CPU at a traffic that would not prevent a merge.
 func TestPartsAreNotMergedWhileTheirLoadLasts(t *testing.T) {
 	cfg := configured(func(c *schedule.Config) { c.SplitMergeInterval = schedule.Duration(time.Minute) })
