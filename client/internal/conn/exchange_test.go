@@ -79,3 +79,20 @@ func TestAnExchangeWaitsOnlyOnceForAStoreThatDoesNotAnswer(t *testing.T) {
 		}
 	})
 }
+
+// The runtime ends the process if a channel of one bubble is used in another.
+func TestConnectionsShareNoChannels(t *testing.T) {
+	for range 10 { // a pool may drop what it gets
+		synctest.Test(t, func(t *testing.T) {
+			c, s := &Conn{life: t.Context()}, new(store)
+			s.open.Store(newStream(t.Context(), nil))
+			c.stores.Store(uint64(1), s)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			to := &kvrpcpb.Context{Peer: &metapb.Peer{StoreId: 1}}
+			calls := []keyclient.Call{{Request: &kvrpcpb.GetRequest{Context: to}}}
+			c.Exchange(ctx, calls)
+			require.ErrorIs(t, calls[0].Err, context.DeadlineExceeded)
+		})
+	}
+}
