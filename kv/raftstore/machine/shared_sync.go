@@ -27,6 +27,8 @@ const (
 	// stores seldom start together, and a sync that is shared three times has most of the gain. A wave starts
 	// them all, so under a small quota its sync waits for all origins.
 	enoughOrigins = 3
+	// waitsPerWave is the usual time between waves, in multiples of the longest wait of their syncs.
+	waitsPerWave = 3
 )
 
 // sharedSync is the state of these waits on a RaftMachine.
@@ -86,6 +88,20 @@ func (m *RaftMachine) awaitsOrigins() bool {
 	return m.sync.heldOrigins() < wanted
 }
 
+// syncWait returns the longest time for which a write is held.
+//
+// A store that was paused proposes two waves at once, and another proposes one wave in two groups. So some
+// syncs wait for entries that only the next wave brings. If waves follow each other closely, the stretched
+// limit would hold these syncs for most of a wave, and the quota that a store does not use meanwhile is lost.
+func (m *RaftMachine) syncWait() Instant {
+	g := &m.groups
+	stretched := g.stretch(maxSyncWait)
+	if !g.groupsWaves() {
+		return stretched
+	}
+	return min(stretched, max(maxSyncWait, g.usualInterval/waitsPerWave))
+}
+
 // shareSync ends a round. It holds the round's writes, or passes them to the log writer after the held ones.
 func (m *RaftMachine) shareSync() {
 	s, writes := &m.sync, m.effects.Write
@@ -96,7 +112,7 @@ func (m *RaftMachine) shareSync() {
 		s.since = m.now
 	}
 	s.forgetOrigins(m.now - m.groups.stretch(maxGroupWait))
-	due := s.since + m.groups.stretch(maxSyncWait)
+	due := s.since + m.syncWait()
 	if m.stopped || !m.groups.joinsOthers(m.now) || m.now >= due || !m.awaitsOrigins() || !s.admit(writes) {
 		m.releaseWrites()
 		return

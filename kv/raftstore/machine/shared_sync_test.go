@@ -188,6 +188,23 @@ func TestAStoreWithAPartOfACoreSharesTheSyncsOfWaves(t *testing.T) {
 	}
 }
 
+func TestASyncWaitsForAPartOfTheTimeBetweenWaves(t *testing.T) {
+	const ms = Instant(1_000_000)
+	for interval, want := range map[Instant]Instant{
+		4 * ms: maxSyncWait, 21 * ms: 7 * ms, 100 * ms: maxSlowdown * maxSyncWait,
+	} {
+		s, now := newSharing(t, 1), Instant(2000)
+		s.Handle([]Mail{Tick{ShortOfCPU: true, Slowdown: maxSlowdown, Waves: true}}, 1500)
+		for range 60 {
+			now += interval
+			settle(s.RaftMachine, s.Handle(append(writeTo(1), s.entryFrom(201, 0)), now), now)
+		}
+		require.Empty(t, s.written(now, s.entryFrom(201, 0)))
+		require.Empty(t, s.written(now+want-ms/10), "waves every %d ms", interval/ms)
+		require.Equal(t, []uint64{201}, s.written(now+want), "waves every %d ms", interval/ms)
+	}
+}
+
 func TestAStoreWithAPartOfACoreStartsFewerGroups(t *testing.T) {
 	slow := func(waves bool) sharing {
 		s := newSharing(t, 0)
