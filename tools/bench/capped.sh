@@ -188,6 +188,7 @@ part_balance() {
 	start_capped 6 1
 	load
 	cap "$cores"
+	sleep 16 # a store reads its quota every 15 s, and would be slower in the first figure without knowing it
 	for load in transfers zipfian_gets; do
 		first=
 		heading "${load/_/ }"
