@@ -77,5 +77,5 @@ func WithWall(wall func() time.Time) Option { return func(n *Node) { n.wall = wa
 func WithCores(cores int) Option { return func(n *Node) { n.cores = cores } }
 
 // WithOwnProcess tells the node that the process runs nothing else. Under a small CPU quota the node then
-// chooses the times of Go's garbage collections.
+// chooses the times of Go's garbage collections, and the number of its processors.
 func WithOwnProcess() Option { return func(n *Node) { n.ownsProcess = true } }

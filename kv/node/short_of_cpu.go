@@ -17,6 +17,9 @@ import (
 // cpuInterval is the time over which a store judges whether it is short of CPU.
 const cpuInterval = 500 * time.Millisecond
 
+// smallQuota is the greatest number of cores with which the kernel pauses a busy store for most of the time.
+const smallQuota = 0.5
+
 // cpuTimes are the times for which the threads of a process have run, and have waited for a core.
 type cpuTimes struct{ ran, waited time.Duration }
 
@@ -39,8 +42,11 @@ func readCPUTimes() (t cpuTimes) {
 // it must often wait for them: other processes share the cores, or a quota limits the store. The few waits of
 // an idle store mean nothing.
 func isShortOfCPU(t cpuTimes, interval time.Duration, cores float64) bool {
-	usesMost := t.ran.Seconds() >= interval.Seconds()*cores*0.8
-	return !isIdle(t, interval, cores) && (usesMost || t.waited >= t.ran/4)
+	return !isIdle(t, interval, cores) && (usesMost(t, interval, cores) || t.waited >= t.ran/4)
+}
+
+func usesMost(t cpuTimes, interval time.Duration, cores float64) bool {
+	return t.ran.Seconds() >= interval.Seconds()*cores*0.8
 }
 
 func isIdle(t cpuTimes, interval time.Duration, cores float64) bool {
@@ -58,7 +64,7 @@ func enginesRest(t cpuTimes, interval time.Duration, cores float64) bool {
 // pacesBackgroundWork reports whether the store paces its counts of regions, delays its heartbeats and times
 // Go's collections. Under a small quota such work takes half of the store's CPU time while it runs. Clients
 // of many stores then gather at the slow one, and in a large cluster nearly always some store is slow.
-func pacesBackgroundWork(shortOfCPU bool, cores float64) bool { return shortOfCPU && cores <= 0.5 }
+func pacesBackgroundWork(shortOfCPU bool, cores float64) bool { return shortOfCPU && cores <= smallQuota }
 
 // heartbeatDelay returns the transport's HeartbeatDelay. Heartbeats wait while the background work is paced.
 // The delay is short enough that no follower campaigns. If a lease outlasts the heartbeat interval, it is
@@ -83,6 +89,8 @@ func (n *Node) watchCPU(ctx context.Context) {
 	before, since := readCPUTimes(), time.Now()
 	meter := startCPUMeter(n.cores)
 	defer n.engines.resting.Store(false) // the engines wait for their compactions when they close
+	single := newSingleProcessor(n.ownsProcess)
+	defer single.end()
 	for wait.Sleep(ctx, cpuInterval) {
 		now := readCPUTimes()
 		times, interval := cpuTimes{now.ran - before.ran, now.waited - before.waited}, time.Since(since)
@@ -93,6 +101,7 @@ func (n *Node) watchCPU(ctx context.Context) {
 		n.server.SetShortOfCPU(short)
 		n.engines.paced.Store(pacesBackgroundWork(short, meter.cores))
 		n.engines.resting.Store(enginesRest(times, interval, meter.cores))
+		single.adapt(needsSingleProcessor(times, interval, meter.cores))
 		before, since = now, time.Now()
 		if since.Sub(meter.began) >= cpuWindow {
 			next := startCPUMeter(n.cores)
