@@ -64,7 +64,9 @@ func enginesRest(t cpuTimes, interval time.Duration, cores float64) bool {
 // pacesBackgroundWork reports whether the store paces its counts of regions, delays its heartbeats and times
 // Go's collections. Under a small quota such work takes half of the store's CPU time while it runs. Clients
 // of many stores then gather at the slow one, and in a large cluster nearly always some store is slow.
-func pacesBackgroundWork(shortOfCPU bool, cores float64) bool { return shortOfCPU && cores <= smallQuota }
+func pacesBackgroundWork(shortOfCPU bool, cores float64) bool {
+	return shortOfCPU && cores <= smallQuota
+}
 
 // heartbeatDelay returns the transport's HeartbeatDelay. Heartbeats wait while the background work is paced.
 // The delay is short enough that no follower campaigns. If a lease outlasts the heartbeat interval, it is
