@@ -17,7 +17,8 @@ import (
 // cpuInterval is the time over which a store judges whether it is short of CPU.
 const cpuInterval = 500 * time.Millisecond
 
-// smallQuota is the greatest number of cores with which the kernel pauses a busy store for most of the time.
+// smallQuota is half a core. With at most that quota, the kernel pauses a busy store half of the time
+// or more.
 const smallQuota = 0.5
 
 // cpuTimes are the times for which the threads of a process have run, and have waited for a core.
