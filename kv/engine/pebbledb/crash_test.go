@@ -17,9 +17,9 @@ import (
 	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
-// small returns options with which logs and tables change often.
+// small returns the options of a store's data engine, but with logs and tables that change often.
 func small(fs vfs.FS) pebbledb.Options {
-	return pebbledb.Options{Dir: "/db", FS: fs, MemTableBytes: 32 << 10}
+	return pebbledb.Options{Dir: "/db", FS: fs, MemTableBytes: 32 << 10, SeldomSynced: true}
 }
 
 // crash returns the disk after a power cut: all synced data, and some blocks of the rest.

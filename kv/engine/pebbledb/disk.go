@@ -53,7 +53,7 @@ type disk struct {
 	onNoRoom atomic.Pointer[context.CancelCauseFunc]
 	// noRoomAt is when a compaction ended for lack of space, in nanoseconds.
 	noRoomAt atomic.Int64
-	// seldomSynced is set if the log needs no preallocated space.
+	// seldomSynced is Options.SeldomSynced.
 	seldomSynced bool
 }
 
@@ -235,20 +235,42 @@ type diskFile struct {
 	num    uint64
 	length int64 // written so far
 	room   int64 // preallocated so far, for a log
+	// gathered are the bytes of a log that follow those in the file.
+	gathered []byte
 }
 
+// Write gathers the blocks of a log that is seldom synced, until they fill writeBuffer or a sync needs them.
+// Each blocking system call makes Go's monitor thread poll for a while. In a store that is often idle, that
+// costs several times as much CPU time as the write of one block.
 func (f *diskFile) Write(p []byte) (int, error) {
-	if f.disk.frozen(f.name) {
+	if f.kind != logFile {
+		return len(p), f.write(p)
+	}
+	f.disk.log.bytes.Add(uint64(len(p)))
+	f.disk.logWritten()
+	if !f.disk.seldomSynced {
+		return len(p), f.write(p)
+	}
+	if f.gathered = append(f.gathered, p...); len(f.gathered) < writeBuffer {
 		return len(p), nil
+	}
+	return len(p), f.writeGathered()
+}
+
+func (f *diskFile) writeGathered() error {
+	p := f.gathered
+	f.gathered = p[:0]
+	return f.write(p)
+}
+
+func (f *diskFile) write(p []byte) error {
+	if len(p) == 0 || f.disk.frozen(f.name) {
+		return nil
 	}
 	f.preallocate(len(p))
 	n, err := f.writeWithRoom(p)
 	f.length += int64(n)
-	if f.kind == logFile {
-		f.disk.log.bytes.Add(uint64(n))
-		f.disk.logWritten()
-	}
-	return len(p), f.disk.failed("write", f.name, err)
+	return f.disk.failed("write", f.name, err)
 }
 
 func (f *diskFile) WriteAt(p []byte, off int64) (int, error) {
@@ -266,8 +288,8 @@ func (f *diskFile) Sync() error     { return f.sync(f.File.Sync) }
 func (f *diskFile) SyncData() error { return f.sync(f.File.SyncData) }
 
 func (f *diskFile) sync(do func() error) error {
-	if f.disk.frozen(f.name) {
-		return nil
+	if err := f.writeGathered(); err != nil || f.disk.frozen(f.name) {
+		return err
 	}
 	start := time.Now()
 	if err := do(); err != nil {
@@ -301,7 +323,7 @@ func (f *diskFile) SyncTo(length int64) (bool, error) {
 // Close always closes the file: no descriptor may leak, and the owner of a frozen engine may need its
 // directory.
 func (f *diskFile) Close() error {
-	return f.disk.failed("close", f.name, f.File.Close())
+	return firstError(f.writeGathered(), f.disk.failed("close", f.name, f.File.Close()))
 }
 
 // logStats measures the writes to the log.

@@ -90,3 +90,36 @@ func TestOldLogsAreNotKept(t *testing.T) {
 	require.Greater(t, n, uint64(written*100<<10*9/10))
 	require.NoError(t, db.Close())
 }
+
+func TestALogThatIsSeldomSyncedIsWrittenInLargePieces(t *testing.T) {
+	fs := vfs.NewMem()
+	db, err := Open(Options{Dir: "/db", FS: fs, SeldomSynced: true})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, db.Close()) }()
+	const name = "/db/999999.log"
+	f, err := db.disk.Create(name, vfs.WriteCategoryUnspecified)
+	require.NoError(t, err)
+	write := func(blocks int) {
+		for range blocks {
+			_, err := f.Write(make([]byte, blockSize))
+			require.NoError(t, err)
+		}
+	}
+	requireBlocks := func(want int) {
+		t.Helper()
+		info, err := fs.Stat(name)
+		require.NoError(t, err)
+		require.EqualValues(t, want*blockSize, info.Size())
+	}
+	const piece = writeBuffer / blockSize
+	write(piece - 1)
+	requireBlocks(0)
+	require.GreaterOrEqual(t, db.Metrics().LogBytes, uint64((piece-1)*blockSize), "the engine is not at rest")
+	write(2)
+	requireBlocks(piece)
+	require.NoError(t, f.SyncData())
+	requireBlocks(piece + 1)
+	write(1)
+	require.NoError(t, f.Close())
+	requireBlocks(piece + 2)
+}
