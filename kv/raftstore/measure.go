@@ -11,16 +11,16 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 )
 
-// measure finds a region's size and, if it is too large, its split keys. A measurement in the background
-// takes the size from the properties of the engine's tables if it can (table_size.go). Otherwise it reads the
-// region's keys and the lengths of its values, but stops after Limits.Batch split keys, the most that one
-// split uses. The remaining data stays in the last part, which is measured after the split. If pace returns
-// an error, the measurement ends without a result.
+// measure finds a region's size and, if it is too large, its split keys. It takes the size from the
+// properties of the engine's tables if it can (table_size.go), and if they show that no split is near.
+// Otherwise it reads the region's keys and the lengths of its values, but stops after Limits.Batch split
+// keys, the most that one split uses. The remaining data stays in the last part, which is measured after the
+// split. If pace returns an error, the measurement ends without a result.
 func (d *Disk) measure(t machine.MeasureRegion, pace snapfile.Pace) (found machine.Measured, err error) {
 	found.Task = t
 	snap := d.Data.NewSnapshot()
 	defer func() { _ = snap.Close() }()
-	if sizer, ok := d.Data.(engine.Sizer); ok && t.Background && !t.Exact {
+	if sizer, ok := d.Data.(engine.Sizer); ok && !t.Half && !t.Exact {
 		tables := tableSize{sizer: sizer, snap: snap, paced: pacedReader{pace: pace}}
 		size, ok, err := tables.ofRegion(t.Region)
 		tables.paced.pay()

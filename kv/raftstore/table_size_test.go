@@ -59,9 +59,9 @@ func (r *largeRegion) each(from, to, step int, write func(b engine.Batch, key []
 }
 
 // measure returns the result of a measurement, and what it has cost.
-func (r *largeRegion) measure(background bool, maxSize uint64) (found machine.Measured, cost int) {
+func (r *largeRegion) measure(exact bool, maxSize uint64) (found machine.Measured, cost int) {
 	mail, err := (&raftstore.Disk{Data: r.db}).RunJob(machine.MeasureRegion{
-		Region: &metapb.Region{StartKey: []byte("k"), EndKey: []byte("l")}, Background: background,
+		Region: &metapb.Region{StartKey: []byte("k"), EndKey: []byte("l")}, Exact: exact,
 		Limits: machine.SplitLimits{MaxSize: maxSize, SplitSize: maxSize / 2, MaxKeys: 1e6, SplitKeys: 5e5, Batch: 3},
 	}, func(n int) error {
 		cost += n
@@ -71,8 +71,8 @@ func (r *largeRegion) measure(background bool, maxSize uint64) (found machine.Me
 	return mail.(machine.Measured), cost
 }
 
-// A count in the background reads only the ends of a region, unless the properties of the tables would
-// mislead. Either way, it is within a tenth of the true size.
+// A count reads only the ends of a region, unless the properties of the tables would mislead. Either way, it
+// is within a tenth of the true size.
 func TestSizeComesFromTheTables(t *testing.T) {
 	random := rand.New(rand.NewSource(1))
 	put := func(b engine.Batch, key []byte) { b.Put(engine.Default, key, make([]byte, 1024)) }
@@ -107,8 +107,8 @@ func TestSizeComesFromTheTables(t *testing.T) {
 			r := newLargeRegion(t)
 			r.each(c.from, c.to, c.step, c.write)
 			for _, where := range []string{"in memory", "in tables"} {
-				exact, whole := r.measure(false, 1<<30)
-				found, cost := r.measure(true, 1<<30)
+				exact, whole := r.measure(true, 1<<30)
+				found, cost := r.measure(false, 1<<30)
 				require.InEpsilon(t, exact.Size, found.Size, 0.1, where)
 				require.InEpsilon(t, exact.Count, found.Count, 0.1, where)
 				if c.fromTables {
@@ -125,7 +125,7 @@ func TestRegionsNearTheirLimitAreRead(t *testing.T) {
 	r := newLargeRegion(t)
 	const size = largePairs * (7 + 1024)
 	for maxSize, splits := range map[uint64]int{size: 1, size + 1: 0} {
-		found, _ := r.measure(true, maxSize)
+		found, _ := r.measure(false, maxSize)
 		require.EqualValues(t, size, found.Size)
 		require.EqualValues(t, largePairs, found.Count)
 		require.Len(t, found.Keys, splits)
@@ -135,7 +135,7 @@ func TestRegionsNearTheirLimitAreRead(t *testing.T) {
 func TestAnExactCountIgnoresTheTables(t *testing.T) {
 	r := newLargeRegion(t)
 	r.each(12_000, 12_500, 1, func(b engine.Batch, key []byte) { b.Delete(engine.Default, key) })
-	estimate, _ := r.measure(true, 1<<30)
+	estimate, _ := r.measure(false, 1<<30)
 	estimate.Task.Exact = true
 	require.EqualValues(t, largePairs-500, measure(t, &raftstore.Disk{Data: r.db}, estimate.Task).Count)
 }
