@@ -17,8 +17,8 @@ import (
 
 const (
 	// maxSamples limits the keys of a region, maxLoads the regions of a window. With so many samples, a
-	// sixth of a region's load has an error of less than a tenth.
-	maxSamples = 1024
+	// sixth of a region's load has a standard error of 3.5 %. The busiest part limits a cluster's rate.
+	maxSamples = 4096
 	maxLoads   = 4096
 	// maxWrites limits the samples that show whether a region's writes ascend.
 	maxWrites = 64
