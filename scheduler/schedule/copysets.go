@@ -36,7 +36,7 @@ type wholeMove struct {
 // its stores must therefore have equal limits, or the slowest one would delay the others.
 func (j *job) planWhole(r *cluster.Region, source *cluster.Store, targets []*cluster.Store) (m wholeMove, ok bool) {
 	rules := j.rules.For(r.Meta.StartKey)
-	if len(rules) > 1 || len(r.Meta.Peers) < 2 || j.granted(r.LeaderStore()) || !j.evens(source, targets[0], r) {
+	if len(rules) > 1 || len(r.Meta.Peers) < 2 || j.granted(r.LeaderStore()) || !j.startsWhole(source, targets[0], r) {
 		return m, false
 	}
 	targets = j.copysetTargets(r, source, targets)
@@ -89,6 +89,13 @@ func (j *job) moveWhole(r *cluster.Region, m wholeMove) bool {
 func (c *Coordinator) mayFollow(from, to *cluster.Store, r *cluster.Region) bool {
 	evensCounts := c.regionCount(from) >= c.regionCount(to)+2
 	return c.evens(from, to, r) || evensCounts && c.regionScore(from, 0) > c.regionScore(to, r.Weight())
+}
+
+// startsWhole reports whether a region's peer is worth the move of the whole region. evens alone would not do:
+// between stores that should end with equal data, it rejects the last move whenever the region is slightly
+// larger than the others. Single moves would then mix the copysets.
+func (c *Coordinator) startsWhole(from, to *cluster.Store, r *cluster.Region) bool {
+	return c.mayFollow(from, to, r) && c.regionScore(from, 0)-c.regionScore(to, 0) > c.regionTolerance(from)
 }
 
 func (c *Coordinator) fitsCopyset(s *cluster.Store) bool {

@@ -118,6 +118,23 @@ func TestCopysetsFormAlthoughTheDisksDifferSlightly(t *testing.T) {
 	}
 }
 
+// The parts of a split for load have about equal sizes, and are few.
+func TestCopysetsFormAlthoughTheRegionsDifferSlightly(t *testing.T) {
+	for seed := range uint64(10) {
+		c := onThreeOf(6, 0, 6, 0)
+		rng := rand.New(rand.NewPCG(seed, 0))
+		for _, r := range c.Regions() {
+			r.Load.Size = (11 + rng.Uint64N(3)) * mebibyte
+			known := *c.Term.Cluster.Region(r.Meta.Id)
+			known.Load = r.Load
+			require.NoError(t, c.Report(&known))
+		}
+		c.Run(2*time.Minute, nil)
+		require.Equal(t, map[string]int{"[1 2 3]": 3, "[4 5 6]": 3}, copysets(c), "seed %d", seed)
+		requireNoFurtherMove(t, c)
+	}
+}
+
 func TestARegionThatMovesWholeStaysInAllZones(t *testing.T) {
 	c := onThreeOf(9, 3, 36, 10*mebibyte)
 	for store, zone := range []int{4: 0, 5: 0, 6: 2, 7: 2, 8: 1, 9: 1} {
