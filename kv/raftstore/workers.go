@@ -371,6 +371,9 @@ func (w *applyWorker) step() bool {
 	if round.Hash != nil && err == nil {
 		s.enqueueHash(round.Hash)
 	}
+	if round.FindLocks != nil && err == nil {
+		s.background.put(round.FindLocks)
+	}
 	if w.tasks = rest; err != nil {
 		w.abandon()
 		return false
@@ -445,15 +448,18 @@ func (w *jobWorker) shareSync() {
 }
 
 func (s *Store) runTask(t machine.Job) bool {
-	switch report := t.(type) {
+	switch t := t.(type) {
 	case machine.ReportDifference:
-		s.reportDifference(&report)
+		s.reportDifference(&t)
 		return true
 	case machine.ReportDamage:
-		s.reportDamage(&report)
+		s.reportDamage(&t)
 		return true
 	case machine.ReportHealing:
-		s.reportHealing(&report)
+		s.reportHealing(&t)
+		return true
+	case *apply.FindLocks:
+		s.applyQueue.put(apply.Work{Locks: s.opts.Disk.findLocks(t)})
 		return true
 	}
 	mail, err := s.opts.Disk.RunJob(t, s.paceOf(t))
