@@ -91,9 +91,9 @@ func (c *Coordinator) mayFollow(from, to *cluster.Store, r *cluster.Region) bool
 	return c.evens(from, to, r) || evensCounts && c.regionScore(from, 0) > c.regionScore(to, r.Weight())
 }
 
-// startsWhole reports whether a region's peer is worth the move of the whole region. evens alone would not do:
-// between stores that should end with equal data, it rejects the last move whenever the region is slightly
-// larger than the others. Single moves would then mix the copysets.
+// startsWhole reports whether a region's peer is worth the move of the whole region. evens alone would reject
+// the last move between stores that should end with equal data, whenever the region is slightly larger than
+// the others. Single moves would then mix the copysets.
 func (c *Coordinator) startsWhole(from, to *cluster.Store, r *cluster.Region) bool {
 	return c.mayFollow(from, to, r) && c.regionScore(from, 0)-c.regionScore(to, 0) > c.regionTolerance(from)
 }

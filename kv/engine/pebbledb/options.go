@@ -68,8 +68,8 @@ type Options struct {
 	// LogBytesPerSync is the number of bytes after which the kernel starts to write the log back in the
 	// background, so that a later sync has less to write. The default is 512 KiB. It does not affect durability.
 	LogBytesPerSync int
-	// SeldomSynced suits an engine that is rarely synced. Its log is written in large pieces, and has none of the
-	// preallocated space that makes syncs cheaper.
+	// SeldomSynced suits an engine that is rarely synced. Its log is written in large pieces, and has none of
+	// the preallocated space that makes syncs cheaper.
 	SeldomSynced bool
 	// ShortLived is for data that is soon deleted and hardly ever read from tables, such as a raft log. Its
 	// tables gather at level 0: once they are compacted, most of their content is deleted and not copied.

@@ -121,7 +121,7 @@ func TestOnlyStoredLocksAreDeleted(t *testing.T) {
 	require.Zero(t, b.m.sorted.locks.size)
 }
 
-// The engine has the locks that it would have with all deletions, whatever happens during a search.
+// S30: the engine has the locks that it would have with all deletions, whatever happens during a search.
 func TestOmittedDeletionsLeaveNoLock(t *testing.T) {
 	omitting := 0
 	for seed := range uint64(200) {
