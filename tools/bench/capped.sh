@@ -23,7 +23,7 @@ export LC_ALL=C
 turns=${TURNS:-21} rounds=${ROUNDS:-20} weight=${WEIGHT:-1000} keys=100000
 # shellcheck source=tools/bench/clusters.sh
 source "$(dirname "${BASH_SOURCE[0]}")/clusters.sh"
-needs curl jq
+needs curl jq renice
 [[ ${PERIOD:=10} =~ ^[1-9][0-9]{0,2}$ ]] || fail "PERIOD is $PERIOD. It must be a whole number of milliseconds, from 1 to 999."
 period=$((PERIOD * 1000))
 [[ ${CORES:-1} =~ ^[0-9]+(\.[0-9]+)?$ ]] || fail "CORES is $CORES. It must be a number such as 0.16."
@@ -198,15 +198,23 @@ part_balance() {
 	stop_capped
 }
 
+# await_empty STORE waits until a store has no replica, for at most ten minutes. Each look takes tens of milliseconds of
+# CPU time. At the usual priority it would delay more than one in a hundred transfers, and only those during the repair.
+await_empty() (
+	local began=$SECONDS
+	renice -n 19 -p $BASHPID >/dev/null
+	while holds capped "store/$1" '.status.region_count > 0' && ((SECONDS - began < 600)); do sleep 1; done
+)
+
 # p99_of_repair STORE FLAG... declares a killed store lost, and prints the p99 of transfers until it has no replica left.
 p99_of_repair() {
-	local job began=$SECONDS
+	local job
 	"$shoal" bench txn --pd "${pd[capped]}" --client shoal --keys "$keys" -q -o json --loaded "${@:2}" --duration 15m \
 		>"$work/repair.json" &
 	job=$!
 	sleep 1 # the warm-up
 	ctl capped config set max-store-down-time 10s >/dev/null
-	while holds capped "store/$1" '.status.region_count > 0' && ((SECONDS - began < 600)); do sleep 1; done
+	await_empty "$1"
 	kill $job # it prints the result of the time so far
 	wait $job || return
 	holds capped "store/$1" '.status.region_count // 0 | . == 0' || fail "$(ctl capped explain balance)"
