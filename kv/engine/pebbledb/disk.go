@@ -317,7 +317,7 @@ func (f *diskFile) SyncTo(length int64) (bool, error) {
 		return false, nil
 	}
 	full, err := f.File.SyncTo(length)
-	return full, f.disk.failed("sync", f.name, err)
+	return full && len(f.gathered) == 0, f.disk.failed("sync", f.name, err)
 }
 
 // Close always closes the file: no descriptor may leak, and the owner of a frozen engine may need its

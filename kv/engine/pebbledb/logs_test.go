@@ -123,3 +123,28 @@ func TestALogThatIsSeldomSyncedIsWrittenInLargePieces(t *testing.T) {
 	require.NoError(t, f.Close())
 	requireBlocks(piece + 2)
 }
+
+// fullySyncing is a file on a system that cannot start a write-back without a whole sync.
+type fullySyncing struct{ vfs.File }
+
+func (fullySyncing) SyncTo(int64) (bool, error) { return true, nil }
+
+func TestGatheredBytesAreNotReportedAsDurable(t *testing.T) {
+	db, err := Open(Options{Dir: "/db", FS: vfs.NewMem(), SeldomSynced: true})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, db.Close()) }()
+	created, err := db.disk.Create("/db/999999.log", vfs.WriteCategoryUnspecified)
+	require.NoError(t, err)
+	f := created.(*diskFile)
+	defer func() { require.NoError(t, f.Close()) }()
+	f.File = fullySyncing{f.File}
+	isDurableAfter := func(bytes int) bool {
+		_, err := f.Write(make([]byte, bytes))
+		require.NoError(t, err)
+		full, err := f.SyncTo(1)
+		require.NoError(t, err)
+		return full
+	}
+	require.True(t, isDurableAfter(writeBuffer))
+	require.False(t, isDurableAfter(1))
+}
