@@ -21,7 +21,8 @@ type storedLocks struct {
 	complete bool
 	// search is the number of the last FindLocks.
 	search uint64
-	// deleted counts the deletions since the keys became unknown. A search begins if it exceeds patience.
+	// deleted counts the deletions since the keys became unknown, or since their search began. Unknown keys
+	// are searched when it exceeds patience.
 	deleted, patience int
 }
 
@@ -30,7 +31,8 @@ const (
 	// transaction, the keys are unknown again.
 	maxStoredLocks, storedLockOverhead = 4 << 20, 48
 	// A search crosses the tombstones of all regions. So each one waits for more deletions than the last one, up
-	// to maxPatience. A store that keeps receiving snapshots would otherwise search all the time.
+	// to maxPatience. A store that keeps receiving snapshots would otherwise search all the time. Once a search
+	// has served for so many deletions, the next one need not wait.
 	maxPatience = 1 << 18
 )
 
@@ -73,10 +75,7 @@ func (l *storedLocks) add(key string) {
 
 // remove notes the deletion of a lock, and reports whether the engine may have the lock.
 func (l *storedLocks) remove(key []byte) (mayBeStored bool) {
-	if l.keys == nil {
-		l.deleted++
-		return true
-	}
+	l.deleted++
 	if _, ok := l.keys[string(key)]; !ok {
 		return !l.complete
 	}
@@ -91,10 +90,12 @@ func (l *storedLocks) endBatch(round *Effects) {
 	case round.Install != nil || len(round.Ingest) > 0:
 		l.forget()
 	case l.keys == nil && l.deleted > l.patience:
-		l.keys = make(map[string]struct{})
+		l.keys, l.deleted = make(map[string]struct{}), 0
 		l.search++
 		l.patience = min(4*l.patience+1, maxPatience)
 		round.FindLocks = &FindLocks{search: l.search}
+	case l.complete && l.deleted > maxPatience:
+		l.patience = 0
 	}
 }
 

@@ -179,3 +179,20 @@ func TestSearchesForLocksBecomeRare(t *testing.T) {
 	}
 	require.Equal(t, 12, searches)
 }
+
+func TestASearchThatHasServedLongIsRepeatedAtOnce(t *testing.T) {
+	for served, wantsSearch := range map[int]bool{maxPatience: false, maxPatience + 1: true} {
+		l := storedLocks{patience: maxPatience}
+		unlock := func(n int) (round Effects) {
+			for range n {
+				l.remove([]byte("a"))
+			}
+			l.endBatch(&round)
+			return round
+		}
+		l.take(&FoundLocks{Task: unlock(maxPatience + 1).FindLocks, Whole: true})
+		unlock(served)
+		l.endBatch(&Effects{Install: new(Installation)})
+		require.Equal(t, wantsSearch, unlock(1).FindLocks != nil, "after %d deletions", served)
+	}
+}
