@@ -226,7 +226,7 @@ func parseName(base string) (fileKind, uint64) {
 }
 
 // diskFile is a file or directory that pebble changes. Writes and syncs of one file do not run at the same
-// time.
+// time, but several syncs of a directory do.
 type diskFile struct {
 	vfs.File
 	disk   *disk
@@ -258,13 +258,16 @@ func (f *diskFile) Write(p []byte) (int, error) {
 }
 
 func (f *diskFile) writeGathered() error {
+	if len(f.gathered) == 0 {
+		return nil
+	}
 	p := f.gathered
 	f.gathered = p[:0]
 	return f.write(p)
 }
 
 func (f *diskFile) write(p []byte) error {
-	if len(p) == 0 || f.disk.frozen(f.name) {
+	if f.disk.frozen(f.name) {
 		return nil
 	}
 	f.preallocate(len(p))

@@ -148,3 +148,18 @@ func TestGatheredBytesAreNotReportedAsDurable(t *testing.T) {
 	require.True(t, isDurableAfter(writeBuffer))
 	require.False(t, isDurableAfter(1))
 }
+
+// A flush and an ingestion sync the engine's directory at the same time. The race detector shows a fault.
+func TestADirectoryIsSyncedConcurrently(t *testing.T) {
+	dir := t.TempDir()
+	db, err := Open(Options{Dir: dir, SeldomSynced: true})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, db.Close()) }()
+	f, err := db.disk.OpenDir(dir)
+	require.NoError(t, err)
+	other := make(chan error)
+	go func() { other <- f.Sync() }()
+	require.NoError(t, f.Sync())
+	require.NoError(t, <-other)
+	require.NoError(t, f.Close())
+}
