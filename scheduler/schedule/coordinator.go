@@ -103,7 +103,7 @@ func New(cl *cluster.Cluster, opts Options) *Coordinator {
 		cl: cl, ctl: operator.NewController(cl), newID: opts.NewID, rng: random{opts.Seed}, born: opts.Now,
 		reasons: newReasons(), scatter: make(scatterGroups), choices: newChoices(), split: make(map[uint64]time.Time),
 		snapshots: newSnapshotWaits(), boundary: opts.CheckBoundary, divided: opts.Divided,
-		hotMoves: hotMoves{left: make(map[uint64][]departure)}, hotBoundaries: make(map[string]bool),
+		hotMoves: newHotMoves(), hotBoundaries: make(map[string]bool),
 	}
 	if c.boundary == nil {
 		c.boundary = func([]byte) error { return nil }
@@ -189,6 +189,9 @@ func (c *Coordinator) Heartbeat(r *cluster.Region, grown bool, change cluster.Ch
 		c.forgetBoundaries(gone, r)
 	}
 	c.noteWaits(r, now)
+	if change.Leader {
+		c.noteNewLeader(r, now)
+	}
 	if grown {
 		c.split[r.ID()] = now
 		delete(c.hotMoves.left, r.ID()) // a part may fit where the whole did not

@@ -46,6 +46,9 @@ var obstacles = map[registration.Obstacle]struct{ why, do string }{
 	notShort:   {why: "its store is not short of CPU, and two regions cost more than one"},
 	noSpareCPU: {"no store with less load has CPU time to spare", "add a store on another machine, or add cores"},
 	noTarget:   {why: "no store with CPU time to spare can take a part of it now"},
+	arriving: {
+		why: "the stores that could take a part have just taken over other hot regions, and are still measuring their load",
+	},
 	fewStores: {
 		"many of its transactions would need two phases, which costs more CPU time than the other stores can add",
 		"add cores to the store, add stores until five others have CPU time to spare, " +

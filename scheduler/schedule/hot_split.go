@@ -26,6 +26,7 @@ const (
 	noKey      registration.Obstacle = "no-key"
 	measuring  registration.Obstacle = "measuring"
 	moving     registration.Obstacle = "moving"
+	arriving   registration.Obstacle = "arriving"
 )
 
 // refusalCost is the approximate CPU time of a request that a rate limit refuses, in microseconds.
@@ -41,6 +42,7 @@ func (p *relief) splitObstacle(r *cluster.Region, b registration.BusyRegion) reg
 		onlyPart := p.loads.gain(p.from, to, m.cost) == 0 && p.loads.gain(p.from, to, m.cost/4) > 0
 		return onlyPart && to.HasSpareCPU() && p.hindrance(m) == ""
 	}
+	surelyTakesPart := func(to *cluster.Store) bool { return p.hotMoves.isMeasured(to, p.now) && takesPart(to) }
 	switch {
 	case b.Obstacle != "":
 		return b.Obstacle
@@ -62,6 +64,8 @@ func (p *relief) splitObstacle(r *cluster.Region, b registration.BusyRegion) reg
 		return moving
 	case !slices.ContainsFunc(p.targets, takesPart):
 		return noTarget
+	case !slices.ContainsFunc(p.targets, surelyTakesPart):
+		return arriving
 	}
 	return ""
 }

@@ -199,6 +199,17 @@ func TestASplitWaitsForAMoveThatIsDelayed(t *testing.T) {
 	require.NotEqual(t, uint64(1), c.Term.Cluster.Region(delayed.Meta.Id).LeaderStore())
 }
 
+// A store that has just taken over a busy region still reports the spare CPU time that it had before.
+func TestASplitWaitsUntilItsTargetsHaveMeasuredTheirNewLoad(t *testing.T) {
+	c := withCores(3, 9)
+	c.SetDemand(append(demand(64, 160_000, 0, 0), demand(1, 20_000, 0, 3, 6)...))
+	require.True(t, c.Run(time.Minute, func() bool { return c.Orders["transfer"] == 2 }))
+	c.Run(25*time.Second, nil)
+	require.Zero(t, c.Orders["split"])
+	require.Contains(t, balanceText(c), "have just taken over other hot regions")
+	require.True(t, c.Run(15*time.Second, func() bool { return c.Orders["split"] > 0 }))
+}
+
 func TestThePartsOfASplitThatCutsTransactions(t *testing.T) {
 	// shares returns the percentage of the puts in each part, for 600 keys of which one gets further puts.
 	shares := func(stores, hotKey int, further uint64) (percent []int) {
