@@ -15,7 +15,10 @@ import (
 // They wait without latches, and then start again. Only a writer that needs a proof of its readers' versions
 // keeps its latches (async_commit.go).
 //
-// One request to the scheduler serves all tasks that wait when it is sent.
+// One request to the scheduler serves all tasks that wait when it is sent. It does not serve a task that
+// begins to wait later, however late its answer arrives: meanwhile the scheduler may have issued a higher
+// timestamp to a reader. So the requests are numbered. A task records the number of the next request, and an
+// answer carries the number of its own.
 
 const (
 	// MaxUnanswered is how long a task waits for the scheduler's answer.
@@ -30,16 +33,26 @@ type fetches struct {
 	issued uint64
 	// unansweredAt is what issued was when a batch last got no timestamps.
 	unansweredAt uint64
-	// fetching is set while a request is in progress. Its answer is valid for the tasks whose arrival number is
-	// at most before. unverified is set if a later task has a timestamp that must be verified.
-	fetching   bool
-	before     uint64
-	unverified bool
+	// fetching is set while a request is in progress. unverified is set if a task that this request does not
+	// serve has a timestamp that must be verified.
+	fetching, unverified bool
 	// unsynced are the leaderships that need a timestamp, by region, and asked those for which one is being
 	// fetched.
 	unsynced, asked map[uint64]leadership
 	// awaiting are the tasks that wait for an answer.
 	awaiting map[*Task]struct{}
+}
+
+// fetchedTimestamp is the scheduler's answer to the request with a number. ts is 0 if the request has failed.
+type fetchedTimestamp struct{ request, ts uint64 }
+
+// serves reports whether the timestamp was requested after a task began to wait.
+func (f fetchedTimestamp) serves(t *Task) bool { return f.request >= t.wait.request }
+
+// beginWait records when a task begins to wait for the scheduler.
+func (x *Executor) beginWait(t *Task) {
+	x.arrivals++
+	t.wait.arrival, t.wait.request = x.arrivals, x.memory.marks.next()
 }
 
 // awaitTimestamp makes a task wait for a timestamp. The task has no latches.
@@ -72,8 +85,7 @@ func (x *Executor) awaitIssued(t *Task) Step {
 // scheduler has issued.
 func (x *Executor) awaitProof(t *Task) {
 	x.awaiting[t] = struct{}{}
-	x.arrivals++
-	t.wait.arrival = x.arrivals
+	x.beginWait(t)
 	x.afterWait(t, MaxUnanswered, func() {
 		x.release(t)
 		x.endWait(t, t.answerUnsynced())
@@ -82,14 +94,14 @@ func (x *Executor) awaitProof(t *Task) {
 	x.fetch()
 }
 
-// prove chooses a waiting writer's commit timestamp if the scheduler's last answer decides it.
+// prove chooses a waiting writer's commit timestamp if the scheduler's answer decides it.
 //
 // If the request was sent after the writer registered, the answer is above the version of each earlier reader
 // that took its version from the scheduler. Higher versions are from wrong clocks. The writer does not wait
 // for them, so such a reader delays nobody, and only its own snapshot may change.
-func (x *Executor) prove(t *Task) {
+func (x *Executor) prove(t *Task, answer fetchedTimestamp) {
 	o := &t.order
-	if o.wanted > x.issued+1 && t.wait.arrival > x.before {
+	if o.wanted > x.issued+1 && !answer.serves(t) {
 		return
 	}
 	o.wanted = max(o.least, min(o.wanted, x.issued+1))
@@ -103,8 +115,7 @@ func (x *Executor) prove(t *Task) {
 
 // awaitAnswer sends a request to the scheduler on behalf of a waiting task.
 func (x *Executor) awaitAnswer(t *Task) {
-	x.arrivals++
-	t.wait.arrival = x.arrivals
+	x.beginWait(t)
 	x.afterWait(t, MaxUnanswered, func() { x.endWait(t, t.answerUnsynced()) })
 	if t.wait.unverified > 0 {
 		x.unverified = true
@@ -149,26 +160,28 @@ func (x *Executor) fetch() {
 func (x *Executor) ask() {
 	maps.Copy(x.asked, x.unsynced)
 	clear(x.unsynced)
-	x.before, x.unverified = x.arrivals, false
+	x.unverified = false
 	x.memory.marks.requested++
-	x.Timestamp(x.fetched)
+	request := x.memory.marks.requested
+	x.Timestamp(func(ts uint64) { x.fetched(fetchedTimestamp{request, ts}) })
 }
 
 // fetched handles the scheduler's answer, and continues the tasks that have waited for it.
-func (x *Executor) fetched(ts uint64) {
+func (x *Executor) fetched(answer fetchedTimestamp) {
+	ts := answer.ts
 	if ts == 0 {
 		x.After(refetchDelay, x.ask)
 		return
 	}
 	asked := x.asked
-	x.asked, x.fetching = make(map[uint64]leadership), false
-	x.issued, x.memory.marks.answered = max(x.issued, ts), x.memory.marks.requested
+	x.asked = make(map[uint64]leadership)
+	x.issued, x.memory.marks.answered = max(x.issued, ts), answer.request
 	x.memory.setSynced(asked, ts, x.MaxLead)
 	for _, t := range x.awaitingTasks() {
 		switch _, isSynced := asked[t.Target.RegionID]; {
 		case t.order.unproven():
-			x.prove(t)
-		case t.wait.unverified > ts && t.wait.arrival <= x.before:
+			x.prove(t, answer)
+		case t.wait.unverified > ts && answer.serves(t):
 			x.waitUntilIssued(t)
 		case t.wait.unverified > ts, t.wait.unverified == 0 && !isSynced: // the next answer decides
 		default:
@@ -177,6 +190,7 @@ func (x *Executor) fetched(ts uint64) {
 			x.restart(t)
 		}
 	}
+	x.fetching = false // after the loop, so that one request serves all tasks that wait again
 	x.fetch()
 }
 
@@ -187,8 +201,7 @@ func (x *Executor) waitUntilIssued(t *Task) {
 		x.endWait(t, t.answer(err))
 		return
 	}
-	x.arrivals++
-	t.wait.arrival = x.arrivals
+	x.beginWait(t)
 	x.afterWait(t, ahead, func() { x.awaitAnswer(t) })
 }
 

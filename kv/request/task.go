@@ -88,6 +88,8 @@ type waiting struct {
 	// place counts the task in the limit of its queue, and arrival orders the tasks that wait.
 	place   fair.Place[string]
 	arrival uint64
+	// request is the number of the first request for a timestamp that serves the task (fetch_timestamp.go).
+	request uint64
 	// key is the result of AwaitedKey.
 	key []byte
 	// unverified is a timestamp that the scheduler must be known to have issued before the task runs, or 0.

@@ -25,7 +25,7 @@ func TestDeliberateBugsOfValidations(t *testing.T) {
 	})
 	bugs.Catch(t, "TestAnEarlierAnswerProvesNoVersion", bugs.Bug{
 		Name: "any answer of the scheduler is a proof", File: "../request/fetch_timestamp.go",
-		Old: "o.wanted > x.issued+1 && t.wait.arrival > x.before {", Broken: "false {",
+		Old: "o.wanted > x.issued+1 && !answer.serves(t) {", Broken: "false {",
 	})
 	bugs.Catch(t, "TestTheCacheHasTheLastRecordOfABatch", bugs.Bug{
 		Name: "an overwritten record of a batch is cached", File: "../request/write_cache.go",
