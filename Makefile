@@ -192,16 +192,16 @@ sim-corpus: ## records new hashes of the simulator's corpus, after an intended c
 .PHONY: apidiff promise release-data
 
 # apidiff has a module of its own, because it needs a later golang.org/x/tools than the linter.
-apidiff: ## fails if a change of a promised Go package breaks programs of the last release
+apidiff: ## fails if a change of a promised Go package breaks programs, and the changelog does not list it
 	cd tools/apidiff && $(OTHER) GOBIN=$(TOOLS) go install tool
 	tools/apidiff/check.sh $(TOOLS)/apidiff
 
 # test/compat/README.md has the steps of a release.
-promise: build ## adds what is new to the lists of what later releases must keep
+promise: build ## lists the names that the user docs show, which the next release must keep
 	SHOAL_BIN=$(CURDIR)/bin/shoal go test -tags badger,e2e -count=1 -run '^TestPromised' ./cmd/shoal ./test/compat -promise
 
-release-data: build ## saves data of RELEASE=0.6.0, which later releases must open
-	$(if $(RELEASE),,$(error name the release: make release-data RELEASE=0.6.0))
+release-data: build ## saves data of RELEASE=0.7.0, which later releases must open
+	$(if $(RELEASE),,$(error name the release: make release-data RELEASE=0.7.0))
 	SHOAL_BIN=$(CURDIR)/bin/shoal go test -tags badger,e2e -count=1 -v -run '^TestReleasesOpen$$/^$(RELEASE)-' \
 		./test/compat -write-release $(RELEASE)
 

@@ -13,7 +13,7 @@ resources:
 # Build the image from Containerfile, push it to your registry, and enter it here as newName.
 images:
   - name: shoal
-    newTag: 0.7.0
+    newTag: 0.8.0
 
 # A changed file gives its map a new name, which restarts the pods that use it one at a time.
 configMapGenerator:

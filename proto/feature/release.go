@@ -12,7 +12,7 @@ type Release struct {
 
 // Version is the name of the release that this tree is, or will become. It is unrelated to the version of
 // TiKV's protocol, from which clients derive what a store supports.
-const Version = "0.7.0"
+const Version = "0.8.0"
 
 // Releases lists all releases, the oldest first and Version last. test/compat/README.md explains how to add
 // one.
@@ -24,6 +24,7 @@ func Releases() []Release {
 		{"0.4.0", "8843c4a6630015239bbba0152bf1ac64d8d46f42", 7},
 		{"0.5.0", "a30b23f98bfb83b4fe0eec63c696ab4fc6f54a47", 8},
 		{"0.6.0", "0be8305a07aa64d553765746aa97d9097979342c", 8},
+		{"0.7.0", "c6f6f110399a4dcf3b973f9ed8c55bb751cdfd46", 9},
 		{Version, "", Latest},
 	}
 }

@@ -8,7 +8,7 @@ replace github.com/shoal-kv/shoal => ../..
 require (
 	github.com/hashicorp/raft v1.7.2
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1
-	github.com/shoal-kv/shoal v0.7.0
+	github.com/shoal-kv/shoal v0.8.0
 	github.com/stretchr/testify v1.12.1
 	go.etcd.io/bbolt v1.4.3
 )

@@ -5,6 +5,7 @@ package compat
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os/exec"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal"
+	"github.com/shoal-kv/shoal/proto/feature"
 )
 
 var dyingClient = program{dir: "testdata/client", files: []string{"main.go"}}
@@ -21,6 +23,24 @@ var dyingClient = program{dir: "testdata/client", files: []string{"main.go"}}
 var deaths = map[string]int{
 	"no primary lock": 2, "committed at once": 2, "cleaned up": 2, "pushable": 4, "not pushable": 4,
 	"committed after a validation": 2, "committed over HTTP": 3,
+}
+
+// parallelDeaths are further ones, in the releases that have parallel commits and empty values.
+var parallelDeaths = map[string]int{
+	"committed in parallel": 4, "parallel without a secondary lock": 2, "parallel without a primary lock": 2,
+}
+
+// emptyKey has an empty value in these releases.
+const emptyKey = "c/empty"
+
+func (c *cluster) hasEmptyValues() bool { return c.release.Level >= feature.EmptyValues.Level }
+
+func (c *cluster) deaths() map[string]int {
+	all := maps.Clone(deaths)
+	if c.hasEmptyValues() {
+		maps.Copy(all, parallelDeaths)
+	}
+	return all
 }
 
 // counter is the key to which dyingClient adds 1 so many times.
@@ -45,13 +65,16 @@ func (c *cluster) fillClient(bin string) {
 func (c *cluster) describeClient() string {
 	var w strings.Builder
 	x := c.txn()
-	for _, name := range sortedKeys(deaths) {
+	for _, name := range sortedKeys(c.deaths()) {
 		var records string
 		for _, key := range keysOfDeath(name) {
 			records += x.describeKey(key)
 		}
-		require.Equal(c.t, deaths[name], strings.Count(records, `" lock `), records)
+		require.Equal(c.t, c.deaths()[name], strings.Count(records, `" lock `), records)
 		w.WriteString(records)
+	}
+	if c.hasEmptyValues() {
+		w.WriteString(x.describeKey(emptyKey))
 	}
 	versions := x.describeKey(counter)
 	require.Equal(c.t, additions, strings.Count(versions, "\n"))
@@ -62,7 +85,7 @@ func (c *cluster) describeClient() string {
 // useClient adds to the counter, and scans all keys, for which package shoal must resolve the locks.
 func (c *cluster) useClient() {
 	want := map[string]string{counter: fmt.Sprint(additions + 1)}
-	for name := range deaths { // order-free: fills a map
+	for name := range c.deaths() { // order-free: fills a map
 		values := []string{"1", "1", "1", "1"}
 		if strings.HasPrefix(name, "committed") {
 			values = []string{"2", "", "2", strings.Repeat("2", 1000)}
@@ -72,6 +95,9 @@ func (c *cluster) useClient() {
 				want[key] = values[i]
 			}
 		}
+	}
+	if c.hasEmptyValues() {
+		want[emptyKey], want["b/committed in parallel"] = "", ""
 	}
 	ctx, cancel := context.WithTimeout(c.t.Context(), requestTimeout)
 	defer cancel()

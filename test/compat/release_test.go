@@ -147,6 +147,7 @@ func (m mode) write(t *testing.T, r feature.Release, dir string) string {
 // open compares the data before and after the upgrade is finished. Then clients use the cluster as before.
 func (m mode) open(t *testing.T, r feature.Release, bin, dir, want string) {
 	c := m.setup.start(t, bin, dir)
+	c.release = r
 	require.Equal(t, want, c.describe()+m.describe(c))
 	c.requireLogs(r.Level >= feature.Segments.Level) // the release could still start on this data
 	c.wait("the upgrade is finished", func() bool { _, err := c.ctl(bin, "upgrade", "finish"); return err == nil })

@@ -35,6 +35,9 @@ type death struct {
 	// The client dies before its first atomic command, or loses that command. Otherwise it dies as soon as the
 	// primary key is committed.
 	early, loses bool
+	// parallel replaces the addition with an empty value, so that the transaction commits in parallel. The client
+	// sends only the prewrites of these regions, counted from 0, and then dies.
+	parallel []int
 }
 
 var deaths = []death{
@@ -45,15 +48,22 @@ var deaths = []death{
 	{name: "not pushable", validates: true, repeated: true, early: true},
 	{name: "committed after a validation", validates: true},
 	{name: "committed over HTTP", repeatable: true},
+	{name: "committed in parallel", parallel: []int{0, 1}},
+	{name: "parallel without a secondary lock", parallel: []int{0}},
+	{name: "parallel without a primary lock", parallel: []int{1}},
 }
 
 func (d death) writes() []keyclient.Write {
-	return []keyclient.Write{
+	writes := []keyclient.Write{
 		{Key: []byte("a/" + d.name), Value: []byte("2")},
 		{Key: []byte("a/" + d.name + "/gone"), Op: atomicpb.Delete},
 		{Key: []byte("b/" + d.name), Op: atomicpb.Add, By: 1},
 		{Key: []byte("b/" + d.name + "/long"), Value: []byte(strings.Repeat("2", 1000))},
 	}
+	if d.parallel != nil {
+		writes[2] = keyclient.Write{Key: writes[2].Key}
+	}
+	return writes
 }
 
 // dying is the connection of one transaction.
@@ -62,8 +72,14 @@ type dying struct {
 	death
 }
 
-func (d dying) Exchange(ctx context.Context, calls []keyclient.Call) {
+func (d *dying) Exchange(ctx context.Context, calls []keyclient.Call) {
+	prewrite, _ := calls[0].Request.(*kvrpcpb.PrewriteRequest)
 	switch _, atomic := calls[0].Request.(*kvrpcpb.RawCoprocessorRequest); {
+	case prewrite.GetUseAsyncCommit():
+		for _, i := range d.parallel {
+			d.Conn.Exchange(ctx, calls[i:i+1])
+		}
+		runtime.Goexit()
 	case atomic && d.early:
 		runtime.Goexit()
 	case atomic && d.loses:
@@ -74,10 +90,13 @@ func (d dying) Exchange(ctx context.Context, calls []keyclient.Call) {
 }
 
 // Background drops the second phase.
-func (dying) Background(context.Context, func(context.Context)) {}
+func (*dying) Background(context.Context, func(context.Context)) {}
 
-func (d dying) commit(ctx context.Context) {
+func (d *dying) commit(ctx context.Context) {
 	c := keyclient.New(d, keyclient.Config{})
+	if d.parallel != nil {
+		learnOfBounds(ctx, c, d.name)
+	}
 	start, err := c.Timestamp(ctx)
 	check(err)
 	txn := keyclient.Commit{Start: start, ReadAt: start, Writes: d.writes(), Repeated: d.repeated, Repeatable: d.repeatable}
@@ -87,6 +106,17 @@ func (d dying) commit(ctx context.Context) {
 	if _, err := c.Commit(ctx, txn); !d.loses {
 		check(err)
 	}
+}
+
+// learnOfBounds commits a transaction that changes nothing. A client commits in parallel only after a store
+// has returned a bound to it.
+func learnOfBounds(ctx context.Context, c *keyclient.Client, name string) {
+	start, err := c.Timestamp(ctx)
+	check(err)
+	_, err = c.Commit(ctx, keyclient.Commit{Start: start, Writes: []keyclient.Write{
+		{Key: []byte("a/absent/" + name), Op: atomicpb.Delete}, {Key: []byte("b/absent/" + name), Op: atomicpb.Delete},
+	}})
+	check(err)
 }
 
 func main() {
@@ -103,6 +133,7 @@ func main() {
 		})
 	}
 	running.Wait()
+	check(db.Put(ctx, []byte("c/empty"), nil))
 	for _, d := range deaths {
 		for _, w := range d.writes() {
 			check(db.Put(ctx, w.Key, []byte("1")))
@@ -114,7 +145,7 @@ func main() {
 	connection, err := conn.Open(ctx, cluster, time.Second)
 	check(err)
 	for _, d := range deaths {
-		running.Go(func() { dying{connection, d}.commit(ctx) })
+		running.Go(func() { (&dying{connection, d}).commit(ctx) })
 	}
 	running.Wait()
 }
