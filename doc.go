@@ -33,8 +33,9 @@
 //
 // # Libraries
 //
-// This package and the following ones are promised: a program that compiles against a release compiles
-// against every later one.
+// This package and the following ones are promised: a program that follows their documentation keeps
+// working with the next release. A release breaks such a program only where users gain, and its changelog
+// then gives the step to take.
 //
 //   - [github.com/shoal-kv/shoal/tuple] makes ordered keys of several parts, for tables and indexes.
 //   - [github.com/shoal-kv/shoal/shoaltest] starts a cluster for a Go test.
@@ -57,10 +58,6 @@
 //
 // So is [github.com/shoal-kv/shoal/replica/hashicorp], a module of its own, which moves a program from
 // hashicorp/raft to package replica.
-//
-// Two releases have broken this promise for programs that implement engine.Iterator: 0.3.0 added the method
-// ValueLen, and 0.5.0 added SetLimit and AtLimit. The methods stay, because other programs call them. No
-// later release adds a method to an interface; `make apidiff` checks that.
 //
 // # Internal packages
 //

@@ -16,8 +16,8 @@ import (
 	"github.com/shoal-kv/shoal/tools/docgen"
 )
 
-// TestPromisedCommands compares all commands, their aliases and their flags, including hidden ones, with
-// those of the releases.
+// TestPromisedCommands compares all commands, their aliases and their flags, with those that the user
+// docs of the last release show.
 func TestPromisedCommands(t *testing.T) {
 	var have []string
 	walk(command(), func(cmd *cobra.Command) {
@@ -34,7 +34,7 @@ func TestPromisedCommands(t *testing.T) {
 			})
 		}
 	})
-	promise.Keep(t, "../../test/compat/promised/commands.txt", have)
+	promise.Command.Keep(t, "../../test/compat/promised/commands.txt", have)
 }
 
 // paths are all ways to write a command: by its name or an alias, below each of those of its parent.
@@ -68,5 +68,5 @@ func TestPromisedConfiguration(t *testing.T) {
 			}
 		}
 	}
-	promise.Keep(t, "../../test/compat/promised/configuration.txt", have)
+	promise.Setting.Keep(t, "../../test/compat/promised/configuration.txt", have)
 }

@@ -144,11 +144,11 @@ func TestPromisedAnswers(t *testing.T) {
 		keyspaces.answers(bin, keyspaceQuestions, "DIR", files),
 		leases.answers(bin, leaseQuestions, "LEASE", leases.heldLease()))
 	spool := txn.startSpool(bin)
-	promise.Keep(t, "promised/answers.txt", append(answers, spool.answers()...))
-	promise.Keep(t, "promised/metrics.txt", plain.complete("promised/metrics.txt", "", func() []string {
+	promise.Field.Keep(t, "promised/answers.txt", append(answers, spool.answers()...))
+	promise.Metric.Keep(t, "promised/metrics.txt", plain.complete(promise.Metric, "promised/metrics.txt", "", func() []string {
 		return slices.Concat(plain.metrics(), keyspaces.metrics(), txn.metricsAt("spool", spool.addr))
 	}))
-	promise.Keep(t, "promised/routes.txt", plain.routes("promised/routes.txt"))
+	promise.Route.Keep(t, "promised/routes.txt", plain.routes("promised/routes.txt"))
 }
 
 // answers returns the fields of the answers of the spool's commands.
@@ -167,7 +167,7 @@ func (s spool) answers() (answers []string) {
 func (c *cluster) answers(bin string, questions []string, placeholder, value string) (answers []string) {
 	for _, question := range questions {
 		var err error
-		fields := c.complete("promised/answers.txt", "ctl "+question+": ", func() []string {
+		fields := c.complete(promise.Field, "promised/answers.txt", "ctl "+question+": ", func() []string {
 			var out string
 			args := strings.Fields(strings.NewReplacer(placeholder, value, "FOLLOWER", c.followerOf(14)).Replace(question))
 			if out, err = c.ctl(bin, append(args, "-o", "json")...); err != nil {
@@ -194,7 +194,7 @@ func (c *cluster) followerOf(id uint64) string {
 
 // complete calls ask until it has returned all entries of the list with this prefix, because some values
 // appear only after some time. It returns everything that was returned at any time.
-func (c *cluster) complete(list, prefix string, ask func() []string) []string {
+func (c *cluster) complete(kind promise.Kind, list, prefix string, ask func() []string) []string {
 	var kept []string
 	for _, entry := range promise.Entries(c.t, list) {
 		if strings.HasPrefix(entry, prefix) {
@@ -207,7 +207,7 @@ func (c *cluster) complete(list, prefix string, ask func() []string) []string {
 			seen[entry] = true
 		}
 		have := sortedKeys(seen)
-		if len(have) > 0 && len(promise.Missing(kept, have)) == 0 || time.Now().After(deadline) {
+		if len(have) > 0 && len(kind.Missing(c.t, kept, have)) == 0 || time.Now().After(deadline) {
 			return have
 		}
 	}

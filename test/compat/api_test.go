@@ -1,5 +1,5 @@
-// Package compat checks the promise to users: later builds have everything that a release offered, and can
-// read what it has written.
+// Package compat checks the promise to users: a build has what the user docs of the last release show, and
+// reads what any release has written.
 package compat
 
 import (
@@ -58,7 +58,7 @@ var (
 const packagesList = "promised/packages.txt"
 
 // TestPromisedPackages compares the exported names of the promised packages, with their types, with those of
-// the releases. A renamed type counts as the old one as long as an alias with the old name refers to it.
+// the last release.
 func TestPromisedPackages(t *testing.T) {
 	listed, err := arch.List("../..", "./...")
 	require.NoError(t, err)
@@ -68,14 +68,6 @@ func TestPromisedPackages(t *testing.T) {
 	}
 	from := importer.ForCompiler(token.NewFileSet(), "gc",
 		func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })
-	aliases := map[string]string{}
-	for _, p := range listed {
-		if strings.HasPrefix(p.ImportPath+"/", arch.Module+"/") && p.Name != "main" && len(p.GoFiles) > 0 {
-			pkg, err := from.Import(p.ImportPath)
-			require.NoError(t, err)
-			findAliases(pkg, aliases)
-		}
-	}
 	root, err := from.Import(arch.Module)
 	require.NoError(t, err)
 	have := exported(root)
@@ -85,7 +77,7 @@ func TestPromisedPackages(t *testing.T) {
 		have = append(have, exported(pkg)...)
 	}
 	have = append(have, localOptions(t, from)...)
-	promise.KeepAs(t, packagesList, have, func(entry string) string { return renamed(entry, aliases) })
+	promise.Identifier.Keep(t, packagesList, have)
 }
 
 // localOptions returns what a program needs to fill in local.Options: the types of its fields, and the
@@ -151,34 +143,6 @@ func reach(t types.Type, reached map[*types.Named]bool) {
 	case interface{ Elem() types.Type }:
 		reach(t.Elem(), reached)
 	}
-}
-
-// findAliases adds the aliases of a package for named types, from the old name to the new one.
-func findAliases(pkg *types.Package, aliases map[string]string) {
-	for _, name := range pkg.Scope().Names() {
-		if o, ok := pkg.Scope().Lookup(name).(*types.TypeName); ok && o.IsAlias() {
-			if named, ok := types.Unalias(o.Type()).(*types.Named); ok {
-				aliases[shortPath(pkg)+"."+name] = typeText(named)
-			}
-		}
-	}
-}
-
-var qualifiedName = regexp.MustCompile(`[\w/.-]+\.\w+`)
-
-// renamed returns an entry with the present names.
-func renamed(entry string, aliases map[string]string) string {
-	if strings.Contains(entry, " = ") {
-		return entry // this is the alias itself
-	}
-	return qualifiedName.ReplaceAllStringFunc(entry, func(name string) string {
-		for old, now := range aliases {
-			if name == old || strings.HasPrefix(name, old+".") {
-				return now + strings.TrimPrefix(name, old)
-			}
-		}
-		return name
-	})
 }
 
 // exported returns the exported names of a package and of its types.

@@ -54,5 +54,5 @@ func TestPromisedMetricNames(t *testing.T) {
 	for _, row := range metricRow.FindAllStringSubmatch(own, -1) {
 		have = append(have, row[1])
 	}
-	promise.Keep(t, "promised/metric-names.txt", have)
+	promise.Metric.Keep(t, "promised/metric-names.txt", have)
 }

@@ -56,7 +56,6 @@ func TestReleasedNamesStillExist(t *testing.T) {
 			"python shoal.aio.Lock.token", "python shoal.DB.put(ttl=)", "python shoal.Row.key",
 			"typescript Transaction.get", "typescript Options.keyspace",
 		}, "the scripts must find each kind of name")
-		require.Empty(t, promise.Missing(names, present),
-			"programs written for %s use these names: keep each beside its successor, as a deprecated alias", version)
+		t.Run(version, func(t *testing.T) { promise.Identifier.Check(t, names, present) })
 	}
 }

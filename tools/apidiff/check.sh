@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # check.sh APIDIFF [COMMIT] fails if a program that compiles against the promised packages of a release may not compile
-# against this tree. The default is the last release. `make apidiff` calls it.
+# against this tree, unless the changelog lists the break. The default is the last release.
 #
 # The list in test/compat/promised finds only the names that are gone. apidiff also finds additions that break programs, such
 # as a new method of an interface, or a field that makes a struct incomparable.
@@ -17,8 +17,7 @@ git archive "$release" | tar -x -C "$work/source" ||
 
 packages=$(sed -n 's|^//   - \[\(github.com/[^]]*\)\].*|\1|p' "$work/source/doc.go")
 [ -n "$packages" ] || { echo "doc.go of $release lists no promised package" >&2; exit 1; }
-# The root package has had an API since 0.6.0.
-[ ! -f "$work/source/db.go" ] || packages+=" github.com/shoal-kv/shoal"
+packages+=" github.com/shoal-kv/shoal"
 
 for package in $packages; do
 	(cd "$work/source" && GOWORK=$PWD/kv/engine/badgerdb/badger.work "$apidiff" -w "$work/api" "$package")
@@ -26,8 +25,16 @@ for package in $packages; do
 	"$apidiff" -incompatible "$work/api" "$package" | sed -e '/: value changed from /d' -e "s|^- |$package: |"
 done >"$work/breaks"
 
-if [ -s "$work/breaks" ]; then
-	cat "$work/breaks"
-	echo "These changes break programs that were written for a release. test/compat/README.md explains what to do instead."
+# A line such as "PACKAGE: (*Options).Age: removed" is accepted if the newest section of the changelog has Age in backquotes
+# under **Removed**. Package test/compat/promise applies the same rule.
+removed=$(awk '/^## / { section++ } /^\*\*/ { part = $0 } section == 1 && part == "**Removed**"' CHANGELOG.md |
+	tr '\n' ' ' | { grep -o '`[^`]*`' || true; })
+while IFS=: read -r package symbol change; do
+	grep -qwF -- "${symbol##*[. ]}" <<<"$removed" || echo "$package:$symbol:$change"
+done <"$work/breaks" >"$work/unlisted"
+
+if [ -s "$work/unlisted" ]; then
+	cat "$work/unlisted"
+	echo "These changes break programs that were written for the last release. test/compat/README.md explains what to do."
 	exit 1
 fi >&2

@@ -1,8 +1,8 @@
-// Package promise (internal) keeps lists of what releases have promised. Entries can be added, but never
-// removed.
+// Package promise (internal) checks that the names in the last release's user docs still exist, unless the
+// changelog lists them as removed.
 //
-// A list is a text file with one entry per line. A test creates the same list from the present code and
-// passes both to Keep. `make promise` adds new entries to the lists; it is part of making a release.
+// A list is a text file with one entry per line, such as a flag with its command and its type. A test creates
+// the same list from the present code and passes it to Keep. `make promise` writes the lists of a release.
 package promise
 
 import (
@@ -10,42 +10,95 @@ import (
 	"flag"
 	"io/fs"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 )
 
-var adding = flag.Bool("promise", false, "add new entries to the lists of what releases have promised")
+var writing = flag.Bool("promise", false, "write the lists of what this release promises")
 
-// Keep fails for every entry of the list in file that is not in have.
-func Keep(t testing.TB, file string, have []string) {
-	t.Helper()
-	KeepAs(t, file, have, same)
+// Kind is a kind of entry.
+type Kind struct {
+	// name finds, in its first group, the word by which the user docs and the changelog refer to an entry.
+	name *regexp.Regexp
+	// whole is set if the entries are promised although the manual may not name each. A library's doc comments
+	// are user docs too, and the tools for TiKV use routes that the manual leaves to PD's documentation.
+	whole bool
 }
 
-// KeepAs is like Keep, for entries whose form may have changed; today converts an entry to its present form.
-func KeepAs(t testing.TB, file string, have []string, today func(entry string) string) {
+// The kinds of entries, each with an example.
+var (
+	// Command: "shoal ctl restore --with stringSlice", or "shoal ctl scheduler = shoal ctl balancer".
+	Command = Kind{name: regexp.MustCompile(`^.*?((?:--)?\w[\w.-]*)(?: = .*|$)`)}
+	// Setting: "store [raftstore.queues] reads: number".
+	Setting = Kind{name: regexp.MustCompile(`\] (\S+):`)}
+	// Field: "ctl store list: [].store.release string".
+	Field = Kind{name: regexp.MustCompile(`([\w-]+)\W* \w+$`)}
+	// Metric: "scheduler shoal_access_refused_total{outcome}".
+	Metric = Kind{name: regexp.MustCompile(`(\w+_\w+)`)}
+	// Route: "scheduler GET /pd/api/v1/stores".
+	Route = Kind{name: regexp.MustCompile(`([\w.-]*)(?:/\{[^}]*\})*/?$`), whole: true}
+	// Identifier: "method kv/engine.Table.Finish(string) error", or "python shoal.DB.put(ttl=)".
+	Identifier = Kind{name: regexp.MustCompile(`^\w+ (?:[\w/]+\.)*(?:\w+\((\w+)=|(\w+))`), whole: true}
+)
+
+var flagName = regexp.MustCompile(` (--[\w.-]+)`)
+
+func (k Kind) nameOf(entry string) string {
+	if flag := flagName.FindStringSubmatch(entry); k == Command && flag != nil {
+		return flag[1]
+	}
+	if groups := k.name.FindStringSubmatch(entry); groups != nil {
+		return strings.Join(groups[1:], "")
+	}
+	return entry
+}
+
+// Keep fails for every entry of the list in file that is not in have, unless the changelog lists its removal.
+func (k Kind) Keep(t testing.TB, file string, have []string) {
 	t.Helper()
-	kept := Entries(t, file)
-	if lost := missing(kept, have, today); len(lost) > 0 {
-		t.Errorf(`a release has promised what is gone now:
+	promised := Entries(t, file)
+	switch {
+	case !k.Check(t, promised, have):
+	case *writing:
+		k.write(t, file, have)
+	case len(promised) == 0:
+		t.Fatalf("%s promises nothing; `make promise` writes it", file)
+	}
+}
+
+// Check is Keep for a list that is not in a file. It reports whether the check has passed.
+func (k Kind) Check(t testing.TB, promised, have []string) bool {
+	t.Helper()
+	lost := k.Missing(t, promised, have)
+	if len(lost) > 0 {
+		t.Errorf(`the user docs of a release show what is gone now:
 
 	%s
 
-Programs, scripts and configurations that were written against a release keep working with every later one.
-Keep the old name or form beside the new one, as a deprecated alias. (%s has the whole list.)`,
-			strings.Join(lost, "\n\t"), file)
-		return
+Programs that follow these docs must keep working. If users gain from the break, name each entry in backquotes
+under %s in CHANGELOG.md, with the step to take.`, strings.Join(lost, "\n\t"), removedHeading)
 	}
-	if !*adding {
-		if len(kept) == 0 {
-			t.Fatalf("%s promises nothing; `make promise` writes it", file)
-		}
-		return
-	}
-	all := slices.Concat(kept, have)
-	slices.Sort(all)
-	if err := os.WriteFile(file, []byte(strings.Join(slices.Compact(all), "\n")+"\n"), 0o644); err != nil {
+	return len(lost) == 0
+}
+
+// Missing returns the promised entries that are neither in have nor listed as removed.
+func (k Kind) Missing(t testing.TB, promised, have []string) []string {
+	t.Helper()
+	there, removed := setOf(have), removedNames(t)
+	return slices.DeleteFunc(slices.Clone(promised), func(entry string) bool {
+		return there[entry] || removed[k.nameOf(entry)]
+	})
+}
+
+// write replaces a list with the entries that the user docs show.
+func (k Kind) write(t testing.TB, file string, have []string) {
+	shown := shownNames(t)
+	list := slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(have))), func(entry string) bool {
+		return !k.whole && !shown[k.nameOf(entry)]
+	})
+	if err := os.WriteFile(file, []byte(strings.Join(list, "\n")+"\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -60,20 +113,10 @@ func Entries(t testing.TB, file string) []string {
 	return strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' })
 }
 
-// Missing returns the entries of kept that are not in have.
-func Missing(kept, have []string) []string { return missing(kept, have, same) }
-
-func same(entry string) string { return entry }
-
-func missing(kept, have []string, today func(string) string) (lost []string) {
-	there := make(map[string]bool, len(have))
-	for _, entry := range have {
-		there[entry] = true
+func setOf(words []string) map[string]bool {
+	set := make(map[string]bool, len(words))
+	for _, word := range words {
+		set[word] = true
 	}
-	for _, entry := range kept {
-		if !there[entry] && !there[today(entry)] {
-			lost = append(lost, entry)
-		}
-	}
-	return lost
+	return set
 }

@@ -2,8 +2,8 @@ package promise
 
 import (
 	"os"
-	"path/filepath"
 	"testing"
+	"testing/fstest"
 
 	"github.com/stretchr/testify/require"
 )
@@ -17,23 +17,53 @@ type complaints struct {
 func (c *complaints) Helper()               {}
 func (c *complaints) Errorf(string, ...any) { c.failed = true }
 
-func TestEntriesAreAddedAndNeverLost(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "list")
-	*adding = true
-	t.Cleanup(func() { *adding = false })
-	Keep(t, file, []string{"b", "a"})
-	Keep(t, file, []string{"c", "b", "a"})
-	text, err := os.ReadFile(file)
-	require.NoError(t, err)
-	require.Equal(t, "a\nb\nc\n", string(text))
+func inRepository(t *testing.T) {
+	t.Chdir(t.TempDir())
+	require.NoError(t, os.CopyFS(".", fstest.MapFS{
+		"README.md":                {Data: []byte("Run `shoal run --fast`.\n")},
+		"docs/use/errors.md":       {Data: []byte("`--slow` and `--old` wait.\n")},
+		"docs/internals/client.md": {Data: []byte("`--secret`\n")},
+		"CHANGELOG.md": {Data: []byte("# Changelog\n\n## 2\n\n**Removed**\n\n- `run --old`: omit it.\n\n" +
+			"**Fixed**\n\n- `--slow` waits.\n\n## 1\n\n**Removed**\n\n- `--fast`\n")},
+	}))
+}
 
-	for _, *adding = range []bool{true, false} {
-		c := complaints{TB: t}
-		Keep(&c, file, []string{"a", "c", "d"})
-		require.True(t, c.failed, "b is gone")
+func TestOnlyWhatTheUserDocsShowIsPromised(t *testing.T) {
+	inRepository(t)
+	*writing = true
+	t.Cleanup(func() { *writing = false })
+	Command.Keep(t, "list", []string{"shoal run --slow bool", "shoal run --secret bool", "shoal run --fast bool", "shoal walk"})
+	require.Equal(t, []string{"shoal run --fast bool", "shoal run --slow bool"}, Entries(t, "list"))
+
+	c := complaints{TB: t}
+	Command.Keep(&c, "list", []string{"shoal run --fast bool"})
+	require.True(t, c.failed)
+	require.Len(t, Entries(t, "list"), 2, "a broken promise stays in the list")
+}
+
+func TestOnlyTheNewestRemovalsExcuseABreak(t *testing.T) {
+	inRepository(t)
+	promised := []string{"shoal run --fast bool", "shoal run --old bool", "shoal run --slow bool"}
+	require.Equal(t, []string{promised[0], promised[2]}, Command.Missing(t, promised, nil))
+}
+
+func TestNamesOfEntries(t *testing.T) {
+	for _, c := range []struct {
+		kind        Kind
+		entry, name string
+	}{
+		{Command, "shoal ctl store can-stop", "can-stop"},
+		{Command, "shoal ctl scheduler = shoal ctl balancer", "scheduler"},
+		{Command, "shoal bench compare --kv.config string", "--kv.config"},
+		{Command, "shoal spool status -o = --output", "--output"},
+		{Setting, "store [raftstore.queues] transport-size: size", "transport-size"},
+		{Field, "ctl placement show: [].location_labels[] string", "location_labels"},
+		{Metric, "scheduler shoal_access_refused_total{outcome}", "shoal_access_refused_total"},
+		{Route, "scheduler GET /shoal/api/v1/explain/region/{id}", "region"},
+		{Identifier, "method kv/engine.Table.Finish(string) error", "Finish"},
+		{Identifier, "field spool.Options.Age time.Duration", "Age"},
+		{Identifier, "python shoal.DB.put(ttl=)", "ttl"},
+	} {
+		require.Equal(t, c.name, c.kind.nameOf(c.entry), c.entry)
 	}
-	text, err = os.ReadFile(file)
-	require.NoError(t, err)
-	require.Equal(t, "a\nb\nc\n", string(text), "a list that is broken does not change")
-	Keep(t, file, []string{"a", "b", "c", "d"})
 }
