@@ -75,7 +75,7 @@ The token is shown only once: the cluster keeps its hash. Send it in the header
 			})
 		},
 	}
-	cmd.Flags().DurationVar(&expires, "expires", 0, "`time` after which the token is no longer valid (default: never)")
+	cmd.Flags().Var((*days)(&expires), "expires", "`time` after which the token is no longer valid (default: never)")
 	return cmd
 }
 
@@ -83,7 +83,7 @@ func tokenExpiry(t api.Token) string {
 	if t.Expires == 0 {
 		return "never"
 	}
-	return time.Unix(t.Expires, 0).Format(time.DateTime)
+	return form.Time(time.Unix(t.Expires, 0))
 }
 
 func tokenListCommand(opts *options) *cobra.Command {
@@ -99,7 +99,7 @@ func tokenListCommand(opts *options) *cobra.Command {
 				return opts.print(cmd.OutOrStdout(), tokens, func(t table.Writer) {
 					head(t, "id", "name", "created", "expires", "made by")
 					for _, k := range tokens {
-						created := time.Unix(k.Created, 0).Format(time.DateTime)
+						created := form.Time(time.Unix(k.Created, 0))
 						t.AppendRow(table.Row{k.ID, form.Printable(k.Name), created, tokenExpiry(k), form.Printable(k.Maker)})
 					}
 					t.SetCaption("%s", form.Count(len(tokens), "token"))

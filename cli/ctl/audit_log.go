@@ -1,13 +1,13 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/pingcap/errors"
@@ -21,7 +21,7 @@ import (
 )
 
 func auditLogCommand(opts *options) *cobra.Command {
-	var since, until time.Duration
+	since, until := momentFlag("24h"), momentFlag("")
 	var q audit.Query
 	cmd := &cobra.Command{
 		Use:   "audit-log",
@@ -40,20 +40,18 @@ of backups: their outcome is requested, and a record stands for up to a minute.`
   shoal ctl audit-log --refusals`,
 		Args: cobra.NoArgs, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if until < 0 || since <= until {
-				return errors.New("--since and --until count back from now: --since must be greater, and neither negative")
-			}
 			return opts.asking(cmd, func(ctx context.Context, pd *pdapi.Client) error {
 				group, err := pd.Members(ctx) // also shows the scheduler's clock
 				if err != nil {
 					return err
 				}
-				if q.Since = pd.Now().Add(-since); until > 0 {
-					q.Until = pd.Now().Add(-until)
+				now := pd.Now()
+				if q.Since, q.Until = since.time(now), until.time(now); !q.Since.Before(cmp.Or(q.Until, now)) {
+					return errors.Errorf("--since is %s; it must be before --until, and in the past", form.Time(q.Since))
 				}
 				all := readTrails(ctx, pd, group.Members, q)
 				changes := all
-				if q.Refusals || until > 0 { // a later removal takes the records of this time with it, too
+				if q.Refusals || !q.Until.IsZero() { // a later removal takes the records of this time with it, too
 					changes = readTrails(ctx, pd, group.Members, audit.Query{Since: q.Since})
 				}
 				all.noteRemovals(changes.Records)
@@ -62,8 +60,8 @@ of backups: their outcome is requested, and a record stands for up to a minute.`
 		},
 	}
 	f := cmd.Flags()
-	f.DurationVar(&since, "since", 24*time.Hour, "show the records of this last `duration`")
-	f.DurationVar(&until, "until", 0, "omit the records of this last `duration`")
+	f.Var(&since, "since", "show the records from this `time` on: a date and time, or how long ago")
+	f.Var(&until, "until", "omit the records after this `time`")
 	f.BoolVar(&q.Refusals, "refusals", false, "show refused requests and connections instead of changes")
 	return cmd
 }
@@ -100,7 +98,7 @@ func (all *trails) add(process string, e audit.Excerpt, err error) {
 	}
 	if !e.Begins.IsZero() {
 		all.Notes = append(all.Notes, fmt.Sprintf("the trail of %s begins at %s: rotation deletes earlier records", process,
-			e.Begins.Local().Format(time.DateTime)))
+			form.Time(e.Begins)))
 	}
 	for _, r := range e.Records {
 		all.Records = append(all.Records, trailRecord{process, r})
@@ -125,7 +123,7 @@ func (all *trails) noteRemovals(changes []trailRecord) {
 		default:
 			continue
 		}
-		all.Notes = append(all.Notes, fmt.Sprintf("at %s, %s", r.Time.Local().Format(time.DateTime), what))
+		all.Notes = append(all.Notes, fmt.Sprintf("at %s, %s", form.Time(r.Time), what))
 	}
 }
 
@@ -186,7 +184,7 @@ func (o *options) showTrails(cmd *cobra.Command, all trails, refusals bool) erro
 		}
 		for _, r := range all.Records {
 			caller := strings.TrimSpace(oneLine(r.Caller) + "\n" + oneLine(r.Address))
-			at := strings.Replace(r.Time.Local().Format(time.DateTime), " ", "\n", 1)
+			at := strings.Replace(form.Time(r.Time), " ", "\n", 1)
 			row := table.Row{at, strings.Replace(r.Process, " ", "\n", 1), caller, r.Outcome}
 			if refusals {
 				row = append(row, r.Count)

@@ -8,10 +8,10 @@ import (
 	"github.com/docker/go-units"
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
-	"github.com/tikv/client-go/v2/oracle"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/services/backup"
@@ -94,7 +94,7 @@ func backupCommand(opts *options) *cobra.Command {
 	f.StringVar(&b.since, "since", "", "`directory` or URL of an earlier backup: write only what has changed since then")
 	f.Lookup("since").Annotations = map[string][]string{"url": {"local", "s3"}}
 	f.Var(&b.rate, "ratelimit", "how much each store sends in a second, packed; 0 for as fast as possible")
-	f.DurationVar(&b.keep, "keep", 0, "keep old versions for so long after the backup, for the next one with --since")
+	f.Var((*days)(&b.keep), "keep", "keep old versions for so long after the backup, for the next one with --since")
 	f.BoolVar(&b.quiet, "quiet", false, "show no progress")
 	f.BoolVar(&b.log, "log", false, "write the changes after the backup, until Ctrl-C")
 	f.Var(&b.every, "every", "run until stopped, and make a backup this often, such as 24h")
@@ -115,8 +115,6 @@ func backupCommand(opts *options) *cobra.Command {
 // checkFlags returns an error for flags that do not fit together.
 func (b *backups) checkFlags(given func(flag string) bool) error {
 	switch {
-	case b.keep < 0:
-		return errors.Errorf("--keep is %s; it must be at least 0s", b.keep)
 	case given("keyspace") && b.keyspace == "":
 		return errEmptyKeyspace
 	case b.rate > 0 && b.rate < leastRate:
@@ -231,7 +229,7 @@ func (b *backups) showBackup(cmd *cobra.Command, dir string, m *backup.Manifest,
 	}
 	what := "rows"
 	if m.Since > 0 {
-		what = fmt.Sprintf("rows written since %s and all deletions", clock(oracle.GetTimeFromTS(m.Since)))
+		what = fmt.Sprintf("rows written since %s and all deletions", form.TimeOf(m.Since))
 	}
 	_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s has %d %s (%s, %s on disk) of %s\n", dir, s.Rows, what,
 		units.BytesSize(float64(s.Bytes)), units.BytesSize(float64(s.Size)), contentOf(m))
@@ -240,8 +238,8 @@ func (b *backups) showBackup(cmd *cobra.Command, dir string, m *backup.Manifest,
 
 // contentOf describes the data of a backup, and the moment that it shows.
 func contentOf(m *backup.Manifest) string {
-	raw := fmt.Sprintf("each region as of a moment between %s and %s", clock(m.Began), clock(m.Ended))
-	txn := "as of " + clock(oracle.GetTimeFromTS(m.Timestamp))
+	raw := fmt.Sprintf("each region as of a moment between %s and %s", form.Time(m.Began), form.Time(m.Ended))
+	txn := "as of " + form.TimeOf(m.Timestamp)
 	switch {
 	case m.Data == registration.RawData:
 		return "raw data, " + raw
@@ -252,8 +250,6 @@ func contentOf(m *backup.Manifest) string {
 	}
 	return fmt.Sprintf("%d keyspaces: transactions %s, raw keys with %s", len(m.Keyspaces), txn, raw)
 }
-
-func clock(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05") }
 
 // withCluster connects to the cluster and its scheduler.
 func (o *options) withCluster(ctx context.Context, action func(c *backup.Cluster) error) error {

@@ -305,7 +305,7 @@ func TestAdviceAboutThePlace(t *testing.T) {
 	fail(t, "it is empty, and must name a file", "backup", t.TempDir(), withKey, "").again(withKey, key)
 	fail(t, "a directory of its own", "backup", keys).elsewhere()
 	fail(t, "or 0 for no limit", "backup", single, "--ratelimit", "1").again("--ratelimit", "0")
-	fail(t, "at least 0s", "backup", t.TempDir(), "--keep", "-1s").again("--keep", "0s")
+	fail(t, "it must be a duration", "backup", t.TempDir(), "--keep", "-1s").again("--keep", "0s")
 	fail(t, "choose another directory", "backup", single).elsewhere()
 	fail(t, "--every needs a place for many", "backup", single, "--every", "1h")
 	ctl(t, "backup", single, "--forget")

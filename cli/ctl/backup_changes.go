@@ -8,8 +8,8 @@ import (
 
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
-	"github.com/tikv/client-go/v2/oracle"
 
+	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/services/backup"
 	"github.com/shoal-kv/shoal/services/backup/storage"
@@ -62,11 +62,9 @@ func (b *backups) follow(ctx context.Context, cmd *cobra.Command, place *storage
 		return b.print(cmd.OutOrStdout(), shownChanges{place.String(), m.Timestamp, end.End, end.Rows, end.Bytes}, nil)
 	}
 	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s has all changes up to %s (%d); run the command again to continue within %s\n", place,
-		clockOf(end.End), end.End, brief(o.Hold))
+		form.TimeOf(end.End), end.End, brief(o.Hold))
 	return err
 }
-
-func clockOf(ts uint64) string { return clock(oracle.GetTimeFromTS(ts)) }
 
 // shownChanges is what -o json prints at the end of `backup --log`. All changes between From and Until are
 // there; Rows and Bytes are those of this run.
@@ -97,7 +95,7 @@ func missed(err error) error {
 	var old *watch.TooOldError
 	if stderrors.As(err, &old) {
 		return errors.Errorf("the changes after %s are not complete any more, because the cluster has deleted old versions: "+
-			"make another backup with --keep, and follow the changes after that one", clockOf(old.From))
+			"make another backup with --keep, and follow the changes after that one", form.TimeOf(old.From))
 	}
 	return err
 }
@@ -131,8 +129,8 @@ func (l *logProgress) show(s backup.LogState, now time.Time) {
 	}
 	switch l.due = now.Add(logEvery); {
 	case now.Sub(l.advanced) >= stuckAfter:
-		warnOf(l.cmd, fmt.Sprintf("the changes still end at %s: %s shows what is wrong", clockOf(s.End), l.ctl("health")))
+		warnOf(l.cmd, fmt.Sprintf("the changes still end at %s: %s shows what is wrong", form.TimeOf(s.End), l.ctl("health")))
 	case !l.quiet && l.kept.bar == nil:
-		l.cmd.PrintErrf("the backup has all changes up to %s; rows of this run: %d\n", clockOf(s.End), s.Rows)
+		l.cmd.PrintErrf("the backup has all changes up to %s; rows of this run: %d\n", form.TimeOf(s.End), s.Rows)
 	}
 }

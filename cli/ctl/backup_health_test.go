@@ -18,7 +18,7 @@ func TestTheServiceNoticesThatItHasNoBackup(t *testing.T) {
 	pd, place := newCluster(t), t.TempDir()
 	ctl(t, "kv", "put", "a", "1", "--txn")
 	said, stop := serve(t, pd, place,
-		backup.Schedule{Every: oneDay, Log: true, MaxLag: oneDay, LookEvery: time.Millisecond})
+		backup.Schedule{Every: 24 * time.Hour, Log: true, MaxLag: 24 * time.Hour, LookEvery: time.Millisecond})
 	said.await(t, " is good", 1)
 	manifests, err := filepath.Glob(filepath.Join(place, "*", backup.ManifestName))
 	require.NoError(t, err)

@@ -100,7 +100,7 @@ func (b *backups) showList(ctx context.Context, cmd *cobra.Command, place *stora
 				t.AppendRow(table.Row{s.Generation, s.State})
 				continue
 			}
-			t.AppendRow(table.Row{s.Generation, s.State, clockOf(s.From), clockOf(s.Until), bytesSize(float64(s.Size))})
+			t.AppendRow(table.Row{s.Generation, s.State, form.TimeOf(s.From), form.TimeOf(s.Until), bytesSize(float64(s.Size))})
 		}
 	})
 	damaged, keyspaces := 0, false

@@ -13,6 +13,7 @@ import (
 	"github.com/tikv/client-go/v2/oracle"
 	"github.com/tikv/client-go/v2/txnkv/rangetask"
 
+	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/shoaltest"
 )
 
@@ -74,7 +75,7 @@ func TestRestoreBeyondAGapFails(t *testing.T) {
 	}
 	require.Equal(t, map[string]string{"old": "1", "empty": ""}, restored("a", beforeLoad, "--until", fmt.Sprint(whole)))
 	require.Equal(t, map[string]string{"old": "1"},
-		restored("b", beforeLoad, "--until", clock(oracle.GetTimeFromTS(first.Timestamp))))
+		restored("b", beforeLoad, "--until", form.Time(oracle.GetTimeFromTS(first.Timestamp))))
 	require.Contains(t, restored("c", beforeDeletion, "--until", "latest", "--allow-gaps"), "old")
 	after := restored("d", afterBoth, "--until", "latest")
 	require.Contains(t, after, "loaded")

@@ -3,9 +3,6 @@ package ctl
 import (
 	"context"
 	"fmt"
-	"math"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -18,37 +15,6 @@ import (
 	"github.com/shoal-kv/shoal/services/backup"
 	"github.com/shoal-kv/shoal/services/backup/storage"
 )
-
-// days is a flag with a duration that may begin with days, such as 7d or 1d12h.
-type days time.Duration
-
-const oneDay = 24 * time.Hour
-
-// String, Set and Type implement pflag.Value.
-func (d *days) String() string {
-	if *d == 0 {
-		return "0" // so that the help shows no default
-	}
-	return brief(time.Duration(*d))
-}
-
-func (d *days) Set(word string) error {
-	count, rest, found := strings.Cut(word, "d")
-	if !found {
-		count, rest = "0", word
-	} else if rest == "" {
-		rest = "0s"
-	}
-	n, badCount := strconv.ParseUint(count, 10, 16)
-	part, err := time.ParseDuration(rest)
-	if badCount != nil || err != nil || part < 0 || part > math.MaxInt64-time.Duration(n)*oneDay {
-		return errors.New("it must be a duration, such as 30m, 24h or 7d")
-	}
-	*d = days(time.Duration(n)*oneDay + part)
-	return nil
-}
-
-func (d *days) Type() string { return "duration" }
 
 // The least values of --every and --max-lag. An idle log advances only once a minute.
 const leastEvery, leastMaxLag = time.Second, 5 * time.Minute
@@ -73,7 +39,7 @@ func (b *backups) serve(ctx context.Context, cmd *cobra.Command, place *storage.
 	say := func(text string) {
 		one.Lock()
 		defer one.Unlock()
-		cmd.PrintErrln(clock(time.Now()), text)
+		cmd.PrintErrln(form.Time(time.Now()), text)
 	}
 	s := backup.Schedule{
 		Options: o, Destination: destination, Every: time.Duration(b.every), Retain: time.Duration(b.retain), Log: b.log,

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
@@ -192,11 +193,11 @@ func upperFirst(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
 func when(f api.Finding, now time.Time) string {
 	var parts []string
 	if !f.Since.IsZero() {
-		parts = append(parts, fmt.Sprintf("since %s, %s ago", f.Since.Local().Format(time.TimeOnly),
+		parts = append(parts, fmt.Sprintf("since %s, %s ago", form.ShortTime(f.Since, now),
 			brief(max(0, now.Sub(f.Since)).Round(time.Second))))
 	}
 	if !f.Until.IsZero() {
-		parts = append(parts, fmt.Sprintf("until %s, in %s", f.Until.Local().Format(time.TimeOnly),
+		parts = append(parts, fmt.Sprintf("until %s, in %s", form.ShortTime(f.Until, now),
 			brief(max(0, f.Until.Sub(now)).Round(time.Second))))
 	}
 	if len(parts) == 0 {

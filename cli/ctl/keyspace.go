@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
@@ -150,7 +151,7 @@ func keyspaceSince(k api.Keyspace) string {
 	if k.StateChangedAt == 0 {
 		return ""
 	}
-	return clock(time.Unix(k.StateChangedAt, 0))
+	return form.Time(time.Unix(k.StateChangedAt, 0))
 }
 
 func keyspaceSize(k api.Keyspace) string {

@@ -15,6 +15,7 @@ import (
 	"github.com/tikv/client-go/v2/oracle"
 
 	"github.com/shoal-kv/shoal/client/keyclient"
+	"github.com/shoal-kv/shoal/internal/form"
 )
 
 // mvccCommand shows the records that the stores have of a transactional key.
@@ -263,7 +264,7 @@ func (l *mvccLock) describe(now time.Time) string {
 func moment(ts uint64, at, now time.Time) string {
 	at, now = at.Local(), now.Local()
 	if at.YearDay() != now.YearDay() || at.Year() != now.Year() {
-		return fmt.Sprintf("%d\n%s", ts, at.Format(time.DateTime))
+		return fmt.Sprintf("%d\n%s", ts, form.Time(at))
 	}
 	return fmt.Sprintf("%d\n%s, %s ago", ts, at.Format("15:04:05.000"), brief(max(0, now.Sub(at))))
 }

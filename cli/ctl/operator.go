@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
@@ -137,7 +138,7 @@ func operatorRows(t table.Writer, ops []api.Operator, now time.Time) {
 			}
 			step = fmt.Sprintf("%d of %d", min(op.Current+1, len(op.Steps)), len(op.Steps))
 		} else {
-			took, ended, result = op.FinishedAt.Sub(op.CreatedAt), op.FinishedAt.Local().Format(time.TimeOnly), ending(op)
+			took, ended, result = op.FinishedAt.Sub(op.CreatedAt), form.ShortTime(op.FinishedAt, now), ending(op)
 		}
 		t.AppendRow(table.Row{
 			op.RegionID, op.Desc, wrap(does, longestStep), step, brief(took), ended,
@@ -169,7 +170,7 @@ func operatorFacts(t table.Writer, op api.Operator, now time.Time) {
 	state := "being done for " + brief(now.Sub(op.CreatedAt))
 	if op.Status != api.OperatorStarted {
 		state = fmt.Sprintf("%s, after %s, at %s", ending(op), brief(op.FinishedAt.Sub(op.CreatedAt)),
-			op.FinishedAt.Local().Format(time.DateTime))
+			form.Time(op.FinishedAt))
 	}
 	facts(t,
 		"region", op.RegionID,
@@ -202,7 +203,7 @@ func operatorCancelCommand(opts *options) *cobra.Command {
 }
 
 func operatorHistoryCommand(opts *options) *cobra.Command {
-	since, limit := time.Hour, 20
+	since, limit := momentFlag("1h"), 20
 	cmd := &cobra.Command{
 		Use:   "history",
 		Short: "Show the operators that ended, the latest first",
@@ -210,23 +211,24 @@ func operatorHistoryCommand(opts *options) *cobra.Command {
   shoal ctl operator history --since 10m --limit 100`,
 		Args: cobra.NoArgs, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if since <= 0 || limit < 1 {
-				return errors.Errorf("--since is %v and --limit is %d; both must be above 0", since, limit)
+			if limit < 1 {
+				return errors.Errorf("--limit is %d; it must be above 0", limit)
 			}
 			return opts.asking(cmd, func(ctx context.Context, pd *pdapi.Client) error {
 				if _, err := pd.Cluster(ctx); err != nil { // any answer shows the scheduler's clock
 					return err
 				}
-				ops, err := pd.OperatorHistory(ctx, pd.Now().Add(-since))
+				from := since.time(pd.Now())
+				ops, err := pd.OperatorHistory(ctx, from)
 				if err != nil {
 					return err
 				}
 				return opts.showOperators(ctx, cmd.OutOrStdout(), pd, ops[:min(limit, len(ops))],
-					fmt.Sprintf("nothing was done in the last %s", brief(since)))
+					"nothing was done since "+form.Time(from))
 			})
 		},
 	}
-	cmd.Flags().DurationVar(&since, "since", since, "how far back")
+	cmd.Flags().Var(&since, "since", "show those that ended after this `time`: a date and time, or how long ago")
 	cmd.Flags().IntVar(&limit, "limit", limit, "`number` of operators to show at most")
 	return cmd
 }

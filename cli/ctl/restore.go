@@ -210,7 +210,7 @@ func (r *restores) restore(ctx context.Context, cmd *cobra.Command, places []*st
 			" shows this cluster's grants")
 	}
 	if slices.Contains(r.with, "grants") {
-		o.Settings.Note("the grants were saved at " + clockOf(o.Settings.Saved.Timestamp) + ": repeat later revocations")
+		o.Settings.Note("the grants were saved at " + form.TimeOf(o.Settings.Saved.Timestamp) + ": repeat later revocations")
 	}
 	if r.move != nil && done.Total.Rows+done.Changes == 0 {
 		warnOf(cmd, fmt.Sprintf("the backup has no key with the prefix %q; for the keys of a keyspace, give --keyspace", r.move.Prefix))
@@ -243,12 +243,12 @@ func (r *restores) text(s *shownRestore, took time.Duration) string {
 	}
 	switch {
 	case s.Until > 0:
-		return fmt.Sprintf("restored the state of %s in %s: %s, and %s", clockOf(s.Until), took, rows,
+		return fmt.Sprintf("restored the state of %s in %s: %s, and %s", form.TimeOf(s.Until), took, rows,
 			form.Count(s.Changes, "later change"))
 	case r.move != nil:
-		return fmt.Sprintf("restored %s as of %s in %s", rows, clockOf(s.Moment), took)
+		return fmt.Sprintf("restored %s as of %s in %s", rows, form.TimeOf(s.Moment), took)
 	}
-	return fmt.Sprintf("restored %s as of %s in %s; %s: %s", rows, clockOf(s.Moment), took, sum, s.Total.Checksum)
+	return fmt.Sprintf("restored %s as of %s in %s; %s: %s", rows, form.TimeOf(s.Moment), took, sum, s.Total.Checksum)
 }
 
 // restoreSteps prints the steps of a restore and its progress.

@@ -6,13 +6,12 @@ import (
 	stderrors "errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
-	"github.com/tikv/client-go/v2/oracle"
 
+	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/services/backup"
 	"github.com/shoal-kv/shoal/services/backup/storage"
 )
@@ -22,20 +21,17 @@ import (
 // latest is the value of --until that selects all changes.
 const latest = "latest"
 
-// parseUntil reads the moment of a restore: a timestamp, a time, or latest.
+// parseUntil reads the moment of a restore. It needs no cluster, so a duration counts back from this
+// machine's clock.
 func parseUntil(word string) (backup.Moment, error) {
 	if word == latest {
 		return backup.Moment{Timestamp: backup.Latest}, nil
 	}
-	if ts, err := strconv.ParseUint(word, 10, 63); err == nil {
-		return backup.Moment{Timestamp: ts}, nil
+	m, err := form.ParseMoment(word, time.Now())
+	if err != nil {
+		return backup.Moment{}, errors.Errorf("--until is %q; it must be %s, or %s", word, latest, form.Moments)
 	}
-	for _, layout := range []string{time.DateTime, time.RFC3339} {
-		if t, err := time.ParseInLocation(layout, word, time.Local); err == nil {
-			return backup.Moment{Timestamp: oracle.GoTimeToTS(t), Second: true}, nil
-		}
-	}
-	return backup.Moment{}, errors.Errorf("--until is %q; it must be a time, such as %q, a timestamp, or %s", word, time.DateTime, latest)
+	return backup.Moment{Timestamp: m.Timestamp, Time: !m.Exact}, nil
 }
 
 // catalog returns the generations of the schedule that the arguments name, or none.
@@ -130,7 +126,7 @@ func (r *restores) findGeneration(ctx context.Context, cmd *cobra.Command, catal
 }
 
 func describeChoice(c backup.Choice) string {
-	text := fmt.Sprintf("the state of %s from generation %s", clockOf(c.Until), c.Base.Name())
+	text := fmt.Sprintf("the state of %s from generation %s", form.TimeOf(c.Until), c.Base.Name())
 	if c.Log != c.Base {
 		text += ", with the log of " + c.Log.Name()
 	}
@@ -204,7 +200,7 @@ func (r *restores) checkBackups(ctx context.Context, cmd *cobra.Command, places 
 		return r.print(cmd.OutOrStdout(), shown, nil)
 	}
 	_, err = fmt.Fprintf(cmd.OutOrStdout(), "the backup is whole: a restore loads %s, and gives the state of %s\n",
-		rowsOf(shown.Total), clockOf(shown.Moment))
+		rowsOf(shown.Total), form.TimeOf(shown.Moment))
 	return err
 }
 

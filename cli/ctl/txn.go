@@ -86,7 +86,7 @@ from the list at that moment.`,
 	}
 	f.flags(cmd)
 	in.txnFlags(cmd)
-	cmd.Flags().DurationVar(&olderThan, "older-than", 0, "only transactions that began at least this `duration` ago")
+	cmd.Flags().Var((*days)(&olderThan), "older-than", "only transactions that began at least this `duration` ago")
 	return cmd
 }
 

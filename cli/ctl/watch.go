@@ -6,7 +6,6 @@ import (
 	stderrors "errors"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/tikv/client-go/v2/oracle"
 
+	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/watch"
 )
 
@@ -21,7 +21,7 @@ import (
 type watching struct {
 	*options
 	forms
-	from, until string // as given on the command line
+	from, until momentFlag
 	old, sorted bool
 	txn         bool
 	memory      size
@@ -42,8 +42,9 @@ those of its transactions. A keyspace that was created with --txn shows its
 transactions by default. Without --keyspace, the changes of all transactions appear,
 and their keys begin with the prefixes of their keyspaces.
 
-Without --from, the changes from now on appear. --from takes a timestamp, or how
-long ago to begin, such as 10m. At its end the command prints the --from with
+Without --from, the changes from now on appear. --from and --until take a time
+as the command prints it, a timestamp, or how long ago, such as 10m.
+At its end the command prints the --from with
 which another run continues and misses nothing. Old changes are kept for the
 gc.life-time of the scheduler, which is ten minutes by default.
 
@@ -68,8 +69,8 @@ it in "gaps".`,
 	}
 	w.flags(cmd)
 	f := cmd.Flags()
-	f.StringVar(&w.from, "from", "", "`timestamp` after which changes appear, or how long ago that was")
-	f.StringVar(&w.until, "until", "", "`timestamp` up to which changes appear; then the command ends")
+	f.Var(&w.from, "from", "`time` after which changes appear")
+	f.Var(&w.until, "until", "`time` up to which changes appear; then the command ends")
 	f.BoolVar(&w.old, "old", false, "print the old value, too")
 	f.BoolVar(&w.sorted, "sorted", false, "print the changes of all keys in the order of their commits")
 	f.Var(&w.memory, "memory", "limit for the changes that are kept until they are resolved, as with --sorted")
@@ -99,10 +100,10 @@ func (w *watching) run(cmd *cobra.Command, args []string) error {
 	if len(prefix) > 0 {
 		o.Prefix = prefix[0]
 	}
-	if o.From, err = w.timestamp(ctx, "from", w.from); err != nil {
+	if o.From, err = w.timestamp(ctx, &w.from); err != nil {
 		return err
 	}
-	until, err := w.timestamp(ctx, "until", w.until)
+	until, err := w.timestamp(ctx, &w.until)
 	if err != nil {
 		return err
 	}
@@ -155,18 +156,10 @@ func (w *watching) checkRaw(cmd *cobra.Command) error {
 	return nil
 }
 
-// timestamp reads a flag's timestamp, or how long ago it was.
-func (w *watching) timestamp(ctx context.Context, name, word string) (uint64, error) {
-	if word == "" {
-		return 0, nil
-	}
-	if ts, err := strconv.ParseUint(word, 10, 64); err == nil {
-		return ts, nil
-	}
-	ago, err := time.ParseDuration(word)
-	if err != nil || ago < 0 {
-		return 0, errors.Errorf("--%s is %q; it must be a timestamp, such as the last run has printed, or how long ago, such as 10m",
-			name, word)
+// timestamp returns the timestamp of a flag, or 0 if it was not given.
+func (w *watching) timestamp(ctx context.Context, flag *momentFlag) (_ uint64, err error) {
+	if m := flag.at(time.Now()); m.Exact || *flag == "" {
+		return m.Timestamp, nil
 	}
 	var now uint64 // of the scheduler, whose clock may differ from this machine's
 	ctx, cancel := context.WithTimeout(ctx, w.options.timeout)
@@ -175,7 +168,7 @@ func (w *watching) timestamp(ctx context.Context, name, word string) (uint64, er
 		now, err = c.txn.Timestamp(ctx)
 		return err
 	})
-	return oracle.GoTimeToTS(oracle.GetTimeFromTS(now).Add(-ago)), err
+	return flag.at(oracle.GetTimeFromTS(now)).Timestamp, err
 }
 
 // advise adds advice to an error of the watcher.
@@ -195,7 +188,7 @@ func (w *watching) advise(err error) error {
 			scan += " --keyspace " + w.keyspace + " --txn"
 		}
 		return errors.Errorf("changes since %s are not complete any more, because old values are deleted after a while, or the cluster or keyspace is newer: begin at --from %d or later, and read what you need with %s",
-			oracle.GetTimeFromTS(old.From).Format(time.DateTime), old.SafePoint, w.ctl(scan))
+			form.TimeOf(old.From), old.SafePoint, w.ctl(scan))
 	}
 	return err
 }
@@ -342,7 +335,7 @@ func (p *changePrinter) printChange(c *watch.Change) error {
 	if c.CommitTS > 0 {
 		at = oracle.GetTimeFromTS(c.CommitTS)
 	}
-	text := at.Format("15:04:05.000") + "  "
+	text := form.ExactTime(at) + "  "
 	if c.Deleted {
 		text += "delete  " + p.forms.out.Show(c.Key)
 	} else {

@@ -2,12 +2,15 @@ package ctl
 
 import (
 	"bytes"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/watch"
 )
 
@@ -43,4 +46,18 @@ func TestWatchAdvisesOnlyWhatWorksAfterARestore(t *testing.T) {
 	require.Equal(t, "continue with --from 10\n", out.String())
 	p.raw = true
 	require.ErrorContains(t, p.end(cmd, old), "run the command again", "raw keys have no --from")
+}
+
+func TestRestoreAcceptsTheTimeThatWatchPrints(t *testing.T) {
+	var out bytes.Buffer
+	p := changePrinter{watching: &watching{options: &options{}, forms: forms{out: form.Escaped}}, out: &out}
+	commit := timestamp.Compose(time.Now().AddDate(0, 0, -2).UnixMilli(), 3)
+	require.NoError(t, p.printChange(&watch.Change{Key: []byte("a"), CommitTS: commit}))
+	printed, _, _ := strings.Cut(out.String(), "  put")
+	until, err := parseUntil(printed)
+	require.NoError(t, err)
+	require.GreaterOrEqual(t, until.Timestamp, commit)
+	require.Equal(t, timestamp.Physical(commit), timestamp.Physical(until.Timestamp))
+	require.NoError(t, p.from.Set(printed))
+	require.Error(t, p.from.Set(""), "an empty variable would skip changes")
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/services/backup/storage"
 )
 
@@ -67,7 +68,7 @@ func (c *Catalog) candidates(ctx context.Context, m Moment) (found []*Generation
 		ts := m.timestampIn(all)
 		if slices.ContainsFunc(all, func(g *Generation) bool { return g.Timestamp <= ts && ts <= g.written() }) {
 			found, clusters = all, append(clusters, id)
-			states = append(states, fmt.Sprintf("%d gives the state of %s", id, moment(ts)))
+			states = append(states, fmt.Sprintf("%d gives the state of %s", id, form.TimeOf(ts)))
 		}
 	}
 	switch len(clusters) {
@@ -157,7 +158,7 @@ func (c *Catalog) Fallback(chosen Choice, r Request, damaged ...*Generation) str
 		return "`shoal ctl backup --list` shows whether an older generation is left"
 	}
 	return fmt.Sprintf("To restore the state of %s from generation %s into an empty target, give --until %d",
-		moment(older.Until), older.Base.Name(), older.Until)
+		form.TimeOf(older.Until), older.Base.Name(), older.Until)
 }
 
 // Continue is like Choose for a target that has rows of an interrupted restore: it keeps the full backup of
@@ -181,7 +182,7 @@ func (c *Catalog) Continue(ctx context.Context, r Request, cause *UnfinishedErro
 		end := max(chosen.Until, g.wholeUntil(Latest, r.Selection))
 		return chosen, errors.Errorf("an interrupted restore has loaded a part of generation %s, which has the moments from %s to %s: "+
 			"continue it with --until %d, or delete its rows to restore another generation",
-			g.Name(), moment(g.From), moment(end), end)
+			g.Name(), form.TimeOf(g.From), form.TimeOf(end), end)
 	}
 	return Choice{}, cause
 }

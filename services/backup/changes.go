@@ -9,13 +9,14 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/cdcpb"
 	"github.com/tikv/client-go/v2/oracle"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/services/backup/storage"
@@ -329,15 +330,13 @@ func (c *Changes) keyspacesAt(until uint64) (all []api.Keyspace, deleted map[uin
 	return slices.SortedFunc(maps.Values(byName), func(a, b api.Keyspace) int { return cmp.Compare(a.ID, b.ID) }), deleted
 }
 
-func moment(ts uint64) string { return oracle.GetTimeFromTS(ts).Local().Format(time.DateTime) }
-
 // Moment is the moment that a user wants to restore.
 type Moment struct {
 	// Timestamp is Latest for the end of the log.
 	Timestamp uint64
-	// Second is set if the user has given a time. Commands print times in whole seconds, so the second in which
-	// a backup was made means the backup itself.
-	Second bool
+	// Time is set if the user has given a time. Commands print times in whole seconds, so the second in which a
+	// backup was made means the backup itself. The millisecond in which a log ends means that end.
+	Time bool
 }
 
 // Latest is the timestamp that selects all changes.
@@ -346,9 +345,9 @@ const Latest = math.MaxUint64
 // In returns the timestamp that a moment means for a backup whose changes go from first to end.
 func (m Moment) In(first, end uint64) uint64 {
 	switch {
-	case m.Timestamp == Latest:
+	case m.Timestamp == Latest, m.Time && timestamp.Physical(m.Timestamp) == timestamp.Physical(end):
 		return end
-	case m.Second && m.Timestamp < first && oracle.GetTimeFromTS(m.Timestamp).Unix() == oracle.GetTimeFromTS(first).Unix():
+	case m.Time && m.Timestamp < first && oracle.GetTimeFromTS(m.Timestamp).Unix() == oracle.GetTimeFromTS(first).Unix():
 		return first
 	}
 	return m.Timestamp
@@ -365,8 +364,8 @@ func (c *Changes) Reach(ctx context.Context, m Moment) (until uint64, err error)
 		return 0, c.Damage()
 	}
 	if until < first || until > c.End {
-		return 0, errors.Errorf("%s has the changes from %s to %s, and %s is not between them", c.place, moment(first),
-			moment(c.End), moment(until))
+		return 0, errors.Errorf("%s has the changes from %s to %s, and %s is not between them", c.place, form.TimeOf(first),
+			form.TimeOf(c.End), form.TimeOf(until))
 	}
 	return until, nil
 }
@@ -378,7 +377,7 @@ func (c *Changes) Damage() error {
 	}
 	return errors.Errorf("%s. The log had the changes up to %s, and only those up to %s can be restored, with --until %d. "+
 		"Given %s, `shoal ctl backup --log` fetches the others again while the cluster has them",
-		c.damage.what, moment(c.damage.until), moment(c.End), c.End, c.m.place)
+		c.damage.what, form.TimeOf(c.damage.until), form.TimeOf(c.End), c.End, c.m.place)
 }
 
 // written returns the timestamp up to which the log was written. It is beyond End after damage.
@@ -396,7 +395,7 @@ func (m *Manifest) LeftOut(ctx context.Context) string {
 	}
 	end := ""
 	if c, err := OpenChanges(ctx, m); err == nil { // the restore does not depend on the log
-		end = " up to " + moment(c.written())
+		end = " up to " + form.TimeOf(c.written())
 	}
 	return fmt.Sprintf("the log in %s has later changes%s, which this restore leaves out: --until latest loads them", m.place, end)
 }
@@ -408,7 +407,7 @@ func (c *Changes) Torn() string {
 		return ""
 	}
 	return fmt.Sprintf("%s ends with an incomplete record at byte %d, as after a crash: the changes end at %s",
-		torn.path, torn.at, moment(c.End))
+		torn.path, torn.at, form.TimeOf(c.End))
 }
 
 // each calls take for the changes up to a timestamp, those of a key in the order of their commits.

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/proto/keyspace"
@@ -73,7 +74,7 @@ func (c *Changes) Doubted(until uint64) string {
 		return ""
 	}
 	return fmt.Sprintf("a store of an earlier release took part after %s, so gaps may be missed: "+
-		"the changes may lack a bulk load or the deletion of a range", moment(doubt.After))
+		"the changes may lack a bulk load or the deletion of a range", form.TimeOf(doubt.After))
 }
 
 // Selection is the part of a backup that a restore loads. The zero value is all of it.
@@ -101,7 +102,7 @@ func (c *Changes) Gap(until uint64, of Selection) *watch.Gap {
 // DescribeGap returns a sentence about a gap in the changes. It has no keys: warnings end in logs, whose
 // readers may have no right to the data.
 func DescribeGap(g *watch.Gap) string {
-	return fmt.Sprintf("the changes have a gap after %s: they may lack %s", moment(g.After), g.Cause)
+	return fmt.Sprintf("the changes have a gap after %s: they may lack %s", form.TimeOf(g.After), g.Cause)
 }
 
 // LocateGap is DescribeGap with the keys, for a user who reads the backup.

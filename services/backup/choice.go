@@ -8,6 +8,7 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/services/backup/storage"
 )
@@ -116,7 +117,7 @@ func (c *Choice) refusal(all []*Generation, r Request) error {
 		if c.Base == nil && len(reasons) == 0 && stderrors.As(g.Err, new(*storage.KeyError)) {
 			return g.Err // the other generations would only repeat it
 		}
-		reasons = append(reasons, fmt.Sprintf("generation %s has data up to %s, but %s", g.Name(), moment(g.written()),
+		reasons = append(reasons, fmt.Sprintf("generation %s has data up to %s, but %s", g.Name(), form.TimeOf(g.written()),
 			g.obstacle(c.wanted, r.Selection)))
 		if g.readable() && g.Until >= c.wanted {
 			gaps = "; --allow-gaps accepts an incomplete state"
@@ -129,7 +130,7 @@ func (c *Choice) refusal(all []*Generation, r Request) error {
 		return errors.New(text)
 	default:
 		return errors.Errorf("%s. To restore the older state of %s from generation %s, give --until %d%s", text,
-			moment(c.Until), c.Base.Name(), c.Until, gaps)
+			form.TimeOf(c.Until), c.Base.Name(), c.Until, gaps)
 	}
 }
 
@@ -149,5 +150,5 @@ func (g *Generation) obstacle(wanted uint64, of Selection) string {
 	case g.Changes != nil && g.Changes.damage != nil:
 		return g.Changes.damage.what
 	}
-	return "it ends at " + moment(g.Until)
+	return "it ends at " + form.TimeOf(g.Until)
 }

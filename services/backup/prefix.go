@@ -11,6 +11,7 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/receipt"
@@ -213,7 +214,7 @@ func (p *moving) copy(ctx context.Context) (done Restored, err error) {
 		if p.Changes == nil {
 			return nil
 		}
-		p.Step("loading the changes up to " + moment(p.Until))
+		p.Step("loading the changes up to " + form.TimeOf(p.Until))
 		return p.Changes.bySpace(ctx, p.Until, func(keyspace string, r Row) error {
 			if keyspace != p.source {
 				return nil

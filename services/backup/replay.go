@@ -11,6 +11,7 @@ import (
 	"github.com/shoal-kv/shoal/client/barrier"
 	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
@@ -168,7 +169,7 @@ func (c *Changes) bySpace(ctx context.Context, until uint64, take func(keyspace 
 // replay writes the changes up to Until to the cluster, which has the rows of the backups. It returns their
 // number.
 func (r *restoring) replay(ctx context.Context) (changes uint64, err error) {
-	r.Step("loading the changes up to " + moment(r.Until))
+	r.Step("loading the changes up to " + form.TimeOf(r.Until))
 	replaying := r.mark()
 	replaying.until = r.Until
 	err = r.during(ctx, replaying, func(ctx context.Context) error {

@@ -14,6 +14,7 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
@@ -94,7 +95,7 @@ func (c *Cluster) continued(ctx context.Context, own mark, until uint64) ([]mark
 	for _, m := range found {
 		if m.until > until {
 			return nil, errors.Errorf("an interrupted restore of this backup has replayed changes up to %s: continue it with --until %d, "+
-				"or delete its rows and run `shoal ctl gc drop-barrier %s`", moment(m.until), m.until, m)
+				"or delete its rows and run `shoal ctl gc drop-barrier %s`", form.TimeOf(m.until), m.until, m)
 		}
 	}
 	return found, err

@@ -372,7 +372,7 @@ func (s *service) generate(ctx context.Context, g Generation) error {
 	rows := m.Total.Rows + m.Total.Expiring.Rows
 	s.relied = &Generation{Cluster: g.Cluster, Timestamp: g.Timestamp, place: place}
 	s.note("place", nil)
-	s.Say(fmt.Sprintf("generation %s is good: %s as of %s", g.Name(), form.Count(rows, "row"), moment(g.Timestamp)))
+	s.Say(fmt.Sprintf("generation %s is good: %s as of %s", g.Name(), form.Count(rows, "row"), form.TimeOf(g.Timestamp)))
 	clear(s.restoring)
 	if err := s.list(ctx); err != nil || s.Retain == 0 {
 		return err

@@ -15,6 +15,7 @@ import (
 	"github.com/tikv/client-go/v2/oracle"
 
 	"github.com/shoal-kv/shoal/client/barrier"
+	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -203,7 +204,7 @@ func (l *logs) review() (known bool) {
 		}
 		// The age of a backup that has just become good is no lag of its log.
 		if since := max(k.state.End, min(oracle.GoTimeToTS(k.m.Ended), now)); now > since+timestamp.Span(maxLag) {
-			l.giveUp(k, fmt.Sprintf("it ends at %s, more than --max-lag (%s) ago", moment(k.state.End), maxLag))
+			l.giveUp(k, fmt.Sprintf("it ends at %s, more than --max-lag (%s) ago", form.TimeOf(k.state.End), maxLag))
 		}
 	}
 	for len(l.kept) > mostLogs && l.kept[0].ended {
