@@ -52,11 +52,10 @@ build: ## bin/shoal; DEBUG=1 adds what a debugger needs
 # Store and scheduler are commands of the one binary.
 kv scheduler: build
 
-demo: build ## a cluster with transactions on this machine
-	bin/shoal playground --enable-txn
-
-run: build ## the same, but its first write chooses between raw keys and transactions
+demo: build ## a cluster on this machine
 	bin/shoal playground
+
+run: demo
 
 clean: ## removes bin/
 	rm -rf bin

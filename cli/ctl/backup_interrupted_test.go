@@ -120,7 +120,7 @@ func TestKeyspaceIsDeletedAndCreatedAgain(t *testing.T) {
 	server, pd := s3test.Start(t), newCluster(t)
 	all, one := filepath.Join(t.TempDir(), "all"), filepath.Join(t.TempDir(), "one")
 	ctl(t, "keyspace", "create", "shop")
-	ctl(t, "kv", "put", "old", "raw", "--keyspace", "shop")
+	ctl(t, "kv", "put", "old", "raw", "--keyspace", "shop", "--txn=false")
 	ctl(t, "kv", "put", "old", "1", "--keyspace", "shop", "--txn")
 	client := openBank(t, pd).client
 	backUp(t, all, "--keep", "1h")

@@ -28,10 +28,10 @@ func TestBackupOfKeyspaces(t *testing.T) {
 	for _, name := range []string{"bank", "closed"} {
 		ctl(t, "keyspace", "create", name)
 	}
-	ctl(t, "kv", "put", "apples", "7", "--keyspace", "shop")
-	ctl(t, "kv", "put", "session", "open", "--keyspace", "shop", "--ttl", "59m")
-	ctl(t, "kv", "put", "apples", "raw", "--keyspace", "DEFAULT")
-	ctl(t, "kv", "put", "apples", "closed", "--keyspace", "closed")
+	ctl(t, "kv", "put", "apples", "7", "--keyspace", "shop", "--txn=false")
+	ctl(t, "kv", "put", "session", "open", "--keyspace", "shop", "--ttl", "59m", "--txn=false")
+	ctl(t, "kv", "put", "apples", "raw", "--keyspace", "DEFAULT", "--txn=false")
+	ctl(t, "kv", "put", "apples", "closed", "--keyspace", "closed", "--txn=false")
 	old := map[string]string{"a": "1", "s": "2", "z": "3"}
 	for key, value := range old {
 		ctl(t, "kv", "put", key, value)
@@ -92,7 +92,7 @@ func TestRestoreOfAnyMomentOfAKeyspace(t *testing.T) {
 	t.Setenv(endpointsVariable, from)
 	ctl(t, "keyspace", "create", "bank")
 	ctl(t, "keyspace", "create", "shop")
-	ctl(t, "kv", "put", "apples", "7", "--keyspace", "shop")
+	ctl(t, "kv", "put", "apples", "7", "--keyspace", "shop", "--txn=false")
 	b := openBankIn(t, "shop", from)
 	b.open(t)
 	dir := filepath.Join(t.TempDir(), "shop")

@@ -92,7 +92,7 @@ func TestBackupInAnObjectStore(t *testing.T) {
 		require.ErrorContains(t, err, want)
 	}
 	ctl(t, "keyspace", "create", "shop")
-	ctl(t, "kv", "put", "marked-raw", "marked value", "--keyspace", "shop")
+	ctl(t, "kv", "put", "marked-raw", "marked value", "--keyspace", "shop", "--txn=false")
 	shop := openBankIn(t, "shop", from)
 	shop.open(t)
 	server.Inject(s3test.Sometimes(1, 6, s3test.Unavailable, s3test.Reset, s3test.LostAnswer, s3test.CutBody))

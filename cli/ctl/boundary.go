@@ -6,8 +6,6 @@ import (
 	stderrors "errors"
 	"regexp"
 
-	"github.com/pingcap/errors"
-
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/kv/keys"
@@ -27,19 +25,16 @@ func keySpaceOf(ctx context.Context, pd *pdapi.Client) (keySpace, error) {
 	return keySpace{cluster.Data}, err
 }
 
-// txnFlagHelp describes --txn, which becomeTxn implements.
-const txnFlagHelp = "in an unused cluster: let it hold transactions, not raw keys"
-
-// becomeTxn treats an unused cluster as one with transactions, and refuses one with raw keys.
-func (s *keySpace) becomeTxn() error {
-	if s.data == registration.RawData {
-		return errors.New("the cluster holds raw keys, and takes no transactions: leave --txn out. Once it is empty, " +
-			"`shoal ctl data forget` lets it change")
+// spaceToDivide is keySpaceOf for a command that creates boundaries. In an unused cluster, they get the form
+// of the keys that the first write will have.
+func (o *options) spaceToDivide(ctx context.Context, in scope) (space keySpace, err error) {
+	if in.keyspace != "" {
+		return keySpace{registration.KeyspaceData}, nil
 	}
-	if s.data == "" {
-		s.data = registration.TxnData
+	if space.data, err = o.heldData(ctx); err == nil {
+		space.data, err = o.dataFor(ctx, space.data, in.chosen)
 	}
-	return nil
+	return space, err
 }
 
 // boundary returns the boundary at a user's key. An empty key means that there is no boundary.

@@ -1,7 +1,6 @@
 package ctl
 
 import (
-	"cmp"
 	"context"
 	stderrors "errors"
 	"strings"
@@ -35,25 +34,10 @@ type connection struct {
 	ownsReached bool
 }
 
-// with runs an action on the cluster's records. cf is a column family of raw keys, or empty.
-func (o *options) with(ctx context.Context, cf string, txn bool, action func(r records) error) error {
-	return o.connected(ctx, txn, func(c *connection) error {
-		switch {
-		case c.txn == nil:
-			return action(rawRecords{c.raw.SetColumnFamily(cf)})
-		case cf != "":
-			return errors.New("--cf is for raw keys, and this cluster holds transactions: " + o.ctl("mvcc KEY") +
-				" shows what is in their column families")
-		}
-		return action(&txnRecords{kv: c.txn})
-	})
-}
-
-// connected runs an action with a client. It opens a new client unless the open one still works. With txn, it
-// treats an unused cluster as one with transactions.
-func (o *options) connected(ctx context.Context, txn bool, action func(c *connection) error) error {
+// connected runs an action with a client. It opens a new client unless the open one still works.
+func (o *options) connected(ctx context.Context, chosen keySet, action func(c *connection) error) error {
 	c := o.connection
-	err := c.open(ctx, o, txn)
+	err := c.open(ctx, o, chosen)
 	if err == nil {
 		err = action(c)
 	}
@@ -63,32 +47,29 @@ func (o *options) connected(ctx context.Context, txn bool, action func(c *connec
 	return o.explain(ctx, err)
 }
 
-func (c *connection) open(ctx context.Context, o *options, txn bool) error {
+func (c *connection) open(ctx context.Context, o *options, chosen keySet) (err error) {
 	if c.cluster != o.cluster() || c.verbose != o.verbose {
 		c.close()
 	}
 	c.cluster, c.verbose = o.cluster(), o.verbose
 	if o.keyspace != "" {
-		return c.openClient(ctx, o, txn)
-	}
-	space := keySpace{cmp.Or(o.kind, c.data)}
-	if space.data == "" {
-		pd, err := o.api()
+		txn, err := o.keyspaceUsesTxn(ctx, o.keyspace, chosen)
 		if err != nil {
 			return err
 		}
-		if space, err = keySpaceOf(ctx, pd); err != nil {
+		return c.openClient(ctx, o, txn)
+	}
+	held := c.data
+	if held == "" {
+		if held, err = o.heldData(ctx); err != nil {
 			return err
 		}
 	}
-	held := space.data
-	if txn {
-		if err := space.becomeTxn(); err != nil {
-			return err
-		}
+	data, err := o.dataFor(ctx, held, chosen)
+	if err == nil {
+		err = c.openClient(ctx, o, data.HasTransactions())
 	}
-	err := c.openClient(ctx, o, space.data.HasTransactions())
-	c.data, o.rawInUnused = held, space.data == ""
+	c.data = held
 	return err
 }
 

@@ -47,8 +47,6 @@ type options struct {
 	// kind is the cluster's kind of data if the command line states it. The command then does not ask the
 	// scheduler, because PD cannot answer that request.
 	kind registration.Data
-	// rawInUnused is set once the command has used raw keys in a cluster that held nothing.
-	rawInUnused bool
 }
 
 // endpointsVariable is an environment variable that replaces --pd.
@@ -91,7 +89,7 @@ func tree(defaults options) (*cobra.Command, *options) {
 
 All commands find the cluster by the address of its scheduler: --pd, or the
 environment variable ` + endpointsVariable + `, or where "shoal playground" has it by default.`,
-		Example: `  shoal ctl kv put hello world --txn
+		Example: `  shoal ctl kv put hello world
   shoal ctl kv scan --prefix he -o json
   shoal ctl kv export backup.csv
   shoal ctl health

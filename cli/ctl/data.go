@@ -22,9 +22,10 @@ func dataCommand(opts *options) *cobra.Command {
 		Short: "Show whether the cluster holds raw keys, transactions or both, or change it",
 		Long: `Show whether the cluster holds raw keys, transactions or both, or change it.
 
-The stores' storage.enable-txn chooses transactions in advance. Otherwise the
-first write of a client decides. If it is one of API version 2, the cluster has
-keyspaces, which hold both. A cluster with transactions can get keyspaces later.
+The first write decides. Shoal's clients and commands write transactions, so only
+a raw client of TiKV or --txn=false chooses raw keys; the stores' storage.enable-txn
+rules that out. If the write is one of API version 2, the cluster has keyspaces,
+which hold both. A cluster with transactions can get keyspaces later.
 A cluster whose keys were all deleted can forget what it held. Then its next
 write decides again.`,
 		Example: `  shoal ctl data

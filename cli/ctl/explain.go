@@ -73,7 +73,7 @@ func explainKeyCommand(opts *options) *cobra.Command {
 				return err
 			}
 			return opts.asking(cmd, func(ctx context.Context, pd *pdapi.Client) error {
-				if keys, err = in.keys(ctx, pd, keys...); err != nil {
+				if keys, err = in.keys(ctx, opts, keys...); err != nil {
 					return err
 				}
 				return opts.explainRegion(ctx, cmd.OutOrStdout(), pd, f.out,

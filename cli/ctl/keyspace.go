@@ -24,7 +24,7 @@ A keyspace has raw keys and keys of transactions. Clients of API version 2 open 
 by its name; without a name they use DEFAULT. A cluster that already holds
 transactions needs "shoal ctl data keyspaces" first, and one that holds raw keys
 cannot have keyspaces.`,
-		Example: `  shoal ctl keyspace create shop --txn
+		Example: `  shoal ctl keyspace create shop
   shoal ctl keyspace list
   shoal ctl keyspace limit shop --space 100GiB --requests 5000
   shoal ctl keyspace disable shop
@@ -53,7 +53,7 @@ about ten seconds. Transactions that have begun to commit can still end.`,
 }
 
 func keyspaceCreateCommand(opts *options) *cobra.Command {
-	var txn bool
+	var chosen keySet
 	cmd := oneKeyspace(opts, "create", "Create a keyspace, and wait until clients can use it",
 		`Create a keyspace, and wait until clients can use it.
 
@@ -61,17 +61,19 @@ The name has 1 to 20 letters, digits, - and _. In an unused cluster, this determ
 what the cluster holds: keyspaces. If the command fails because a region cannot be
 split, run it again.
 
-Each keyspace has raw keys and transactions. Shoal's clients use its transactions. Create
-it with --txn, and --keyspace selects these in the other commands too.`,
+A keyspace can hold transactions, which Shoal's clients use, and raw keys. In the other
+commands, --keyspace selects the kind that it has keys of, and transactions while it is
+empty. Create it with --txn=false, and they always select its raw keys by default; with
+--txn, always its transactions.`,
 		func(pd *pdapi.Client, ctx context.Context, name string) (api.Keyspace, error) {
 			k := api.NewKeyspace{Name: name}
-			if txn {
-				k.Config = map[string]string{defaultKeys: txnKeys}
+			if chosen != "" {
+				k.Config = map[string]string{defaultKeys: string(chosen)}
 			}
 			return pd.CreateConfiguredKeyspace(ctx, k)
 		})
-	cmd.Example = "  shoal ctl keyspace create shop\n  shoal ctl keyspace create bank --txn"
-	cmd.Flags().BoolVar(&txn, "txn", false, "let --keyspace select its transactions by default, not its raw keys")
+	cmd.Example = "  shoal ctl keyspace create shop\n  shoal ctl keyspace create cache --txn=false"
+	chosen.addFlag(cmd.Flags(), "let --keyspace always select its transactions by default, or with --txn=false its raw keys")
 	return cmd
 }
 
@@ -131,10 +133,7 @@ func keyspaceFacts(t table.Writer, k api.Keyspace) {
 }
 
 func defaultKeysText(k api.Keyspace) string {
-	if k.Config[defaultKeys] == txnKeys {
-		return "transactions"
-	}
-	return ""
+	return map[keySet]string{txnKeys: "transactions", rawKeys: "raw keys"}[keySet(k.Config[defaultKeys])]
 }
 
 func keyspaceState(k api.Keyspace) string {

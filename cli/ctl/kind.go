@@ -4,97 +4,185 @@ import (
 	"context"
 	stderrors "errors"
 	"slices"
+	"strconv"
 
-	"github.com/spf13/cobra"
+	"github.com/pingcap/errors"
 	"github.com/spf13/pflag"
 
+	"github.com/shoal-kv/shoal/client"
+	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/proto/registration"
 	pdgrpc "github.com/shoal-kv/shoal/scheduler/client"
 )
 
-// Shoal's clients write only transactions, but released scripts expect these commands to use raw keys where
-// nothing else is known. So raw keys stay the default. A command prints a note when its write has made a
-// cluster hold raw keys, and a keyspace can be created with transactions as its default.
+// A command uses either raw keys or transactions. Without --txn, it uses the set that the cluster or keyspace
+// holds, and transactions if that holds nothing. A fixed default would be wrong for half of all keyspaces: a
+// deletion or an export of the empty set would succeed, and miss every key.
 
-// defaultKeys is an entry in a keyspace's configuration. If its value is txnKeys, the commands use the
-// keyspace's transactions by default.
-const defaultKeys, txnKeys = "shoal_default_keys", "txn"
+// keySet is the value of --txn. It is empty if the command line has made no choice.
+type keySet string
 
-// selectsTxn reports whether a command uses the transactions of a keyspace with a configuration. txn is the
-// command's own choice, and flag is its --txn, or nil.
-func selectsTxn(txn bool, flag *pflag.Flag, config map[string]string) bool {
-	return txn || flag != nil && !flag.Changed && config[defaultKeys] == txnKeys
+const (
+	txnKeys keySet = "txn"
+	rawKeys keySet = "raw"
+)
+
+// defaultKeys is the entry in a keyspace's configuration that has the keySet of `keyspace create`.
+const defaultKeys = "shoal_default_keys"
+
+const txnFlagHelp = "use transactions, or with --txn=false raw keys (default: those that exist, else transactions)"
+
+// addFlag adds --txn.
+func (s *keySet) addFlag(flags *pflag.FlagSet, usage string) {
+	flags.VarPF(s, "txn", "", usage).NoOptDefVal = "true"
 }
 
-// keyspaceSelectsTxn is selectsTxn for the command's keyspace, if it has one. It needs no more rights than
-// the keyspace's clients have.
-func (o *options) keyspaceSelectsTxn(ctx context.Context, txn bool, flag *pflag.Flag) (bool, error) {
-	if o.keyspace == "" || txn || flag.Changed {
-		return txn, nil
+// String, Set and Type implement pflag.Value.
+func (s *keySet) String() string {
+	if *s == "" {
+		return ""
 	}
-	cluster, err := o.reach()
+	return strconv.FormatBool(*s == txnKeys)
+}
+
+// Set accepts the values of a boolean flag.
+func (s *keySet) Set(word string) error {
+	txn, err := strconv.ParseBool(word)
+	if err != nil {
+		return errors.New("it must be true or false")
+	}
+	if *s = rawKeys; txn {
+		*s = txnKeys
+	}
+	return nil
+}
+
+// Type is the name of the flag's value in help texts.
+func (s *keySet) Type() string { return "bool" }
+
+// usesTxn reports whether a command uses transactions. keyspace may be empty.
+func (o *options) usesTxn(ctx context.Context, keyspace string, chosen keySet) (bool, error) {
+	if keyspace != "" {
+		return o.keyspaceUsesTxn(ctx, keyspace, chosen)
+	}
+	data, err := o.heldData(ctx)
+	if err == nil {
+		data, err = o.dataFor(ctx, data, chosen)
+	}
+	return data.HasTransactions(), err
+}
+
+// heldData returns the cluster's kind of data, which is empty in an unused cluster.
+func (o *options) heldData(ctx context.Context) (registration.Data, error) {
+	if o.kind != "" {
+		return o.kind, nil
+	}
+	pd, err := o.api()
+	if err != nil {
+		return "", err
+	}
+	space, err := keySpaceOf(ctx, pd)
+	return space.data, err
+}
+
+var errHoldsRawKeys = errors.NewNoStackError("the cluster holds raw keys, and takes no transactions, leases or locks: " +
+	"leave --txn out, or " + registration.RawData.WayToChange())
+
+// dataFor returns the kind of data that a cluster holds after a write outside of keyspaces.
+func (o *options) dataFor(ctx context.Context, held registration.Data, chosen keySet) (registration.Data, error) {
+	switch {
+	case held == registration.RawData && chosen == txnKeys:
+		return "", errHoldsRawKeys
+	case held.HasTransactions() && chosen == rawKeys:
+		return "", errors.New("the cluster holds transactions, and has raw keys only in keyspaces: " +
+			"leave --txn=false and --cf out, or name a keyspace with --keyspace")
+	case held != "":
+		return held, nil
+	case chosen == rawKeys:
+		return registration.RawData, nil
+	case chosen == txnKeys:
+		return registration.TxnData, nil
+	}
+	ttl, err := o.storesKeepTTL(ctx)
+	if ttl { // such stores serve no transactions
+		return registration.RawData, err
+	}
+	return registration.TxnData, err
+}
+
+// storesKeepTTL reports whether the stores have storage.enable-ttl.
+func (o *options) storesKeepTTL(ctx context.Context) (bool, error) {
+	scheduler, err := o.scheduler(ctx)
 	if err != nil {
 		return false, err
 	}
-	if err := cluster.Check(ctx); err != nil {
-		return false, o.explain(ctx, err)
-	}
-	scheduler, err := cluster.Scheduler(ctx)
-	if err != nil {
-		return false, o.explain(ctx, err)
-	}
-	k, err := scheduler.Keyspace(ctx, o.keyspace)
-	if stderrors.As(err, new(*pdgrpc.Error)) { // the command's own request gets the same refusal, with advice
+	stores, err := scheduler.GetAllStores(ctx)
+	if stderrors.As(err, new(*pdgrpc.Error)) { // there is no store yet
 		return false, nil
 	}
-	return selectsTxn(txn, flag, k.GetConfig()), o.explain(ctx, err)
+	return slices.ContainsFunc(stores, registration.MarkedTTL), err
 }
 
-// chooseKeys sets k.txn if the command's keyspace has transactions as its default.
-func (k *kv) chooseKeys(ctx context.Context) (err error) {
-	k.txn, err = k.keyspaceSelectsTxn(ctx, k.txn, k.txnFlag)
-	return err
-}
-
-func txnFlagFor(txn bool) string {
-	if txn {
-		return "--txn"
-	}
-	return "--txn=false"
-}
-
-// otherKeys returns the end of a message about keys that were not found. It names the keyspace's other keys.
-func (k *kv) otherKeys() string {
-	switch {
-	case k.keyspace == "":
-		return ""
-	case k.txn:
-		return "; these are the keyspace's transactions, and --txn=false selects its raw keys"
-	}
-	return "; these are the keyspace's raw keys, and --txn selects its transactions, which Shoal's clients write"
-}
-
-// noteChoiceOfRawKeys warns if a command's write has made an unused cluster hold raw keys. It does not warn
-// if the stores have storage.enable-ttl, because such stores serve no transactions.
-func (k *kv) noteChoiceOfRawKeys(cmd *cobra.Command) {
-	if !k.rawInUnused {
-		return
-	}
-	ctx, cancel := k.context(cmd)
-	defer cancel()
-	defer k.leave()
-	cluster, err := k.reach()
+// scheduler returns the gRPC client of the scheduler, or fails at once if none answers.
+func (o *options) scheduler(ctx context.Context) (*pdgrpc.Client, error) {
+	cluster, err := o.reach()
 	if err != nil {
-		return
+		return nil, err
 	}
-	if space, _ := keySpaceOf(ctx, cluster.API()); space.data != registration.RawData { // or no answer came
-		return
+	if err := cluster.Check(ctx); err != nil {
+		return nil, err
 	}
-	if scheduler, err := cluster.Scheduler(ctx); err == nil {
-		if stores, _ := scheduler.GetAllStores(ctx); slices.ContainsFunc(stores, registration.MarkedTTL) {
-			return
+	return cluster.Scheduler(ctx)
+}
+
+// keyspaceUsesTxn is usesTxn for a keyspace. It needs no more rights than the keyspace's clients have.
+func (o *options) keyspaceUsesTxn(ctx context.Context, name string, chosen keySet) (bool, error) {
+	if chosen != "" {
+		return chosen == txnKeys, nil
+	}
+	scheduler, err := o.scheduler(ctx)
+	if err != nil {
+		return false, err
+	}
+	k, err := scheduler.Keyspace(ctx, name)
+	if refusal := new(pdgrpc.Error); stderrors.As(err, &refusal) {
+		return false, errors.Errorf("cannot use --keyspace %q: %s", name, refusal.Message)
+	} else if err != nil {
+		return false, err
+	}
+	if recorded := keySet(k.Config[defaultKeys]); recorded != "" {
+		return recorded == txnKeys, nil
+	}
+	raw, err := hasKeys(ctx, o.reached, name, rawKeys)
+	if errcode.Of(err) == errcode.Denied { // the client's grants are for prefixes, which only raw keys have
+		return false, nil
+	}
+	both := false
+	if raw {
+		both, err = hasKeys(ctx, o.reached, name, txnKeys)
+	}
+	if both {
+		return false, errors.Errorf("keyspace %q has both transactions and raw keys, and nothing was done: "+
+			"choose with --txn or --txn=false", name)
+	}
+	return !raw, errors.Annotatef(err, "cannot find out which keys keyspace %q has (--txn and --txn=false need not ask)", name)
+}
+
+// hasKeys reports whether one of a keyspace's two sets has a key.
+func hasKeys(ctx context.Context, cluster *client.Cluster, keyspace string, set keySet) (has bool, err error) {
+	c, err := kvclient.Open(ctx, cluster, kvclient.Options{Keyspace: keyspace, Raw: set == rawKeys})
+	if err != nil {
+		return false, err
+	}
+	defer c.Close(ctx)
+	err = rawclient.AtRate(ctx, func(ctx context.Context) error {
+		s, err := c.Snapshot(ctx, kvclient.Level{})
+		if err == nil {
+			_, has, err = c.Page(ctx, s, kvclient.Scan{KeysOnly: true}, 0)
 		}
-	}
-	cmd.PrintErrln("note: this first write has made the cluster hold raw keys, so it refuses transactions and Shoal's " +
-		"clients. To undo that, " + registration.RawData.WayToChange() + "; then write with --txn.")
+		return err
+	})
+	return has, err
 }

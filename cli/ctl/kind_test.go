@@ -3,7 +3,6 @@
 package ctl
 
 import (
-	"bytes"
 	"strings"
 	"testing"
 
@@ -15,29 +14,19 @@ import (
 	"github.com/shoal-kv/shoal/shoaltest"
 )
 
-// notesOf runs a command that must succeed, and returns its standard error.
-func notesOf(t *testing.T, line string) string {
-	var out, notes bytes.Buffer
-	cmd := Command()
-	cmd.SetArgs(strings.Fields(line))
-	cmd.SetOut(&out)
-	cmd.SetErr(&notes)
-	require.NoError(t, cmd.ExecuteContext(t.Context()))
-	return notes.String()
-}
-
 func errorOf(t *testing.T, line string) string {
 	_, err := runWith("", strings.Fields(line)...)
 	require.Error(t, err, line)
 	return err.Error()
 }
 
-func TestTheFirstWriteSaysThatItChoosesRawKeys(t *testing.T) {
+func TestRawKeysAreAChoiceByName(t *testing.T) {
 	c := shoaltest.Start(t, shoaltest.Stores(1), shoaltest.HTTP())
 	t.Setenv(endpointsVariable, c.PD())
-	require.Empty(t, notesOf(t, "kv scan"))
-	require.Contains(t, notesOf(t, "kv del absent"), "has made the cluster hold raw keys")
-	require.Empty(t, notesOf(t, "kv put a 1"))
+	ctl(t, "kv", "scan")
+	ctl(t, "kv", "put", "a", "1", "--txn=false")
+	ctl(t, "kv", "put", "b", "2")
+	require.Equal(t, "2\n", ctl(t, "kv", "count"))
 
 	const wayBack = "shoal ctl data forget"
 	require.Contains(t, errorOf(t, "keyspace create shop"), wayBack)
@@ -50,12 +39,22 @@ func TestTheFirstWriteSaysThatItChoosesRawKeys(t *testing.T) {
 	require.Contains(t, errorOf(t, "store --pd "+gateway), gateway+" is an HTTP gateway, not a scheduler")
 }
 
+func TestTheFirstCommandChoosesTransactions(t *testing.T) {
+	for _, line := range []string{"kv put a 1", "kv add a", "region split 2 m"} {
+		t.Run(line, func(t *testing.T) {
+			t.Setenv(endpointsVariable, shoaltest.Start(t, shoaltest.Stores(1)).PD())
+			ctl(t, strings.Fields(line)...)
+			require.Equal(t, "the cluster holds transactional data\n", ctl(t, "data"))
+			require.Contains(t, errorOf(t, "kv put b 2 --txn=false"), "has raw keys only in keyspaces")
+		})
+	}
+}
+
 func TestStoresPreselectTransactions(t *testing.T) {
 	t.Setenv(endpointsVariable, shoaltest.Start(t, shoaltest.Stores(1), func(o *local.Options) {
 		o.Config = config.NewTestConfig()
 		o.Config.Storage.EnableTxn = true
 	}).PD())
-	require.Empty(t, notesOf(t, "kv del absent"))
 	require.Equal(t, "the cluster holds transactional data\n", ctl(t, "data"))
 }
 
@@ -65,11 +64,11 @@ func TestTransactionsAreChosenAgainAfterTheKindIsForgotten(t *testing.T) {
 		o.Config.Storage.EnableTxn = true
 	}).PD())
 	ctl(t, "data", "forget")
-	_, _ = runWith("", "kv", "put", "a", "1") // it is refused if it still takes the cluster for unused
+	_, _ = runWith("", "kv", "put", "a", "1", "--txn=false") // it is refused if it still takes the cluster for unused
 	require.Equal(t, "the cluster holds transactional data\n", ctl(t, "data"))
 }
 
-func TestAKeyspaceForTransactions(t *testing.T) {
+func TestCommandsFindTheKeysOfAKeyspace(t *testing.T) {
 	pd := shoaltest.Start(t, shoaltest.Stores(1)).PD()
 	t.Setenv(endpointsVariable, pd)
 	require.Contains(t, ctl(t, "keyspace", "create", "bank", "--txn"), "transactions")
@@ -89,11 +88,22 @@ func TestAKeyspaceForTransactions(t *testing.T) {
 	require.Equal(t, "2\n", ctl(t, "kv", "add", "report", "1", "--keyspace", "bank"))
 	require.Contains(t, errorOf(t, "kv get other --keyspace bank"), "--txn=false selects its raw keys")
 	require.Contains(t, errorOf(t, "kv get report --keyspace bank --txn=false"), "--txn selects its transactions")
-	require.Contains(t, errorOf(t, "kv get report --keyspace shop"), "--txn selects its transactions")
-	require.Contains(t, ctl(t, "kv", "scan", "--keyspace", "shop"), "--txn selects its transactions")
-	require.Equal(t, "0\n", ctl(t, "kv", "count", "--keyspace", "shop"))
-	withStderr, err := run(t, "kv", "count", "--keyspace", "shop")
-	require.NoError(t, err)
-	require.Contains(t, withStderr, "--txn selects its transactions")
+	ctl(t, "kv", "put", "raw", "1", "--keyspace", "bank", "--txn=false")
+	require.Equal(t, "2\n", ctl(t, "kv", "get", "report", "--keyspace", "bank"), "the recorded choice decides")
+
+	require.Contains(t, ctl(t, "kv", "export", "-", "--format", "csv", "--keyspace", "shop"), "report,1")
+	ctl(t, "kv", "put", "raw", "1", "--keyspace", "shop", "--txn=false")
+	for _, line := range []string{"kv del --all", "kv count", "watch", "placement replicas a b 1"} {
+		require.Contains(t, errorOf(t, line+" --keyspace shop"), "choose with --txn or --txn=false")
+	}
+	ctl(t, "kv", "del", "--all", "--keyspace", "shop", "--txn")
+	require.Equal(t, "1\n", ctl(t, "kv", "get", "raw", "--keyspace", "shop"), "only raw keys are left")
+	ctl(t, "kv", "del", "--all", "--keyspace", "shop")
+	ctl(t, "kv", "put", "new", "1", "--keyspace", "shop")
+	require.Equal(t, "1\n", ctl(t, "kv", "get", "new", "--keyspace", "shop", "--txn"), "an empty keyspace gets transactions")
+
+	require.Contains(t, ctl(t, "keyspace", "create", "cache", "--txn=false"), "raw keys")
+	ctl(t, "kv", "put", "new", "1", "--keyspace", "cache")
+	require.Equal(t, "1\n", ctl(t, "kv", "get", "new", "--keyspace", "cache", "--txn=false"))
 	require.Regexp(t, `"report" cannot be used .*--keyspace`, errorOf(t, "kv put report done"))
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/keyrange"
@@ -20,10 +19,10 @@ import (
 type kv struct {
 	*options
 	forms
-	cf  string
-	txn bool
-	// txnFlag is --txn. Without that flag, the keyspace's default applies.
-	txnFlag *pflag.Flag
+	cf string
+	// chosen is --txn. txn is set once the command is known to use transactions.
+	chosen keySet
+	txn    bool
 }
 
 // forms are the encodings of keys and values: one for arguments and flags, and one for answers.
@@ -66,13 +65,15 @@ func kvCommand(opts *options) *cobra.Command {
 
 A cluster holds raw keys or those of transactions, and the commands find out
 which. With transactions, each write is one, and all that a command reads is one
-snapshot. In an unused cluster whose stores lack storage.enable-txn, the first
-write decides: it is one of raw keys, or with --txn a transaction.
+snapshot. In an unused cluster, the first write makes it hold transactions, or raw
+keys if the command has --txn=false or the stores have storage.enable-ttl.
 
-In a cluster with keyspaces, --keyspace chooses one: its raw keys, or with --txn
-those of its transactions. If the keyspace was created with --txn, the default is
-its transactions, and --txn=false chooses its raw keys. Without --keyspace, the
-keys are those of transactions that belong to no keyspace.
+In a cluster with keyspaces, --keyspace chooses one. Without it, the keys are those
+of transactions that belong to no keyspace. A keyspace can hold both kinds of keys.
+--txn chooses its transactions, and --txn=false its raw keys. The default is the
+choice of "keyspace create", if that had such a flag. Otherwise it is the kind that
+the keyspace has keys of, or transactions if it has none. If it has both, the
+commands need the flag.
 
 Keys and values are any bytes. In arguments and in answers they are written as
 
@@ -86,7 +87,7 @@ Keys and values are any bytes. In arguments and in answers they are written as
 --read-as chooses for arguments, --show-as for answers. What an answer shows can
 be pasted into the next command; in a shell it goes between single quotes, which
 escaped text never contains. A -- before it lets a word begin with a dash.`,
-		Example: `  shoal ctl kv put hello world --txn
+		Example: `  shoal ctl kv put hello world
   shoal ctl kv get hello
   shoal ctl kv scan --prefix he
   shoal ctl kv put alice 90 --keyspace shop # after "keyspace create shop"
@@ -95,12 +96,10 @@ escaped text never contains. A -- before it lets a word begin with a dash.`,
 		Args:              onlySubcommands,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE:              help,
-		PersistentPostRun: func(cmd *cobra.Command, _ []string) { k.noteChoiceOfRawKeys(cmd) },
 	}
 	k.flags(cmd)
 	cmd.PersistentFlags().StringVar(&k.cf, "cf", "", "column `family` of raw keys: default, lock or write")
-	cmd.PersistentFlags().BoolVar(&k.txn, "txn", false, txnFlagHelp+"; with --keyspace: its transactions")
-	k.txnFlag = cmd.PersistentFlags().Lookup("txn")
+	k.chosen.addFlag(cmd.PersistentFlags(), txnFlagHelp)
 	cmd.PersistentFlags().StringVar(&k.keyspace, "keyspace", "", keyspaceFlagHelp)
 	cmd.AddCommand(k.getCommand(), k.putCommand(), k.delCommand(), k.ttlCommand(), k.scanCommand(), k.exportCommand(),
 		k.importCommand(), k.countCommand(), k.casCommand(), k.addCommand(), k.atomicCommand())
@@ -120,12 +119,43 @@ func (k *kv) do(cmd *cobra.Command, words []string,
 	return k.withKV(ctx, func(r records) error { return action(ctx, r, parsed) })
 }
 
-// withKV calls options.with for the column family and the kind of data in the flags.
-func (k *kv) withKV(ctx context.Context, action func(r records) error) error {
-	if err := k.chooseKeys(ctx); err != nil {
-		return err
+// choice returns the keys that the flags choose. Only raw keys have column families.
+func (k *kv) choice() keySet {
+	if k.chosen == "" && k.cf != "" {
+		return rawKeys
 	}
-	return k.with(ctx, k.cf, k.txn, action)
+	return k.chosen
+}
+
+// chooseKeys sets k.txn.
+func (k *kv) chooseKeys(ctx context.Context) (err error) {
+	k.txn, err = k.usesTxn(ctx, k.keyspace, k.choice())
+	return k.explain(ctx, err)
+}
+
+// withKV runs an action on the records that the flags select, and sets k.txn.
+func (k *kv) withKV(ctx context.Context, action func(r records) error) error {
+	return k.connected(ctx, k.choice(), func(c *connection) error {
+		switch k.txn = c.txn != nil; {
+		case !k.txn:
+			return action(rawRecords{c.raw.SetColumnFamily(k.cf)})
+		case k.cf != "":
+			return errors.New("--cf is for raw keys, and not for transactions: " + k.ctl("mvcc KEY") +
+				" shows what is in their column families")
+		}
+		return action(&txnRecords{kv: c.txn})
+	})
+}
+
+// otherKeys returns the end of a message about keys that were not found. It names the keyspace's other keys.
+func (k *kv) otherKeys() string {
+	switch {
+	case k.keyspace == "":
+		return ""
+	case k.txn:
+		return "; these are the keyspace's transactions, and --txn=false selects its raw keys"
+	}
+	return "; these are the keyspace's raw keys, and --txn selects its transactions, which Shoal's clients write"
 }
 
 func (k *kv) getCommand() *cobra.Command {
@@ -178,8 +208,8 @@ func (k *kv) missing(key []byte) error {
 	shown, flags := form.Escaped.Show(key), ""
 	if k.keyspace != "" {
 		flags = " --keyspace " + k.keyspace
-		if k.txnFlag.Changed {
-			flags += " " + txnFlagFor(k.txn)
+		if k.chosen != "" {
+			flags += " --txn=" + k.chosen.String()
 		}
 	}
 	if k.cf != "" {
@@ -202,12 +232,11 @@ func (k *kv) putCommand() *cobra.Command {
 byte; a value that is one dash is written '\x2d'.
 
 With --ttl the key expires after that time, and a put without --ttl makes it permanent.
-Raw keys outside of keyspaces need stores with storage.enable-ttl for that. An unused
-cluster without this setting begins to hold transactions.
+Raw keys outside of keyspaces need stores with storage.enable-ttl for that.
 
 With --lease the key of a transaction is deleted when that lease ends. A command under
 "shoal ctl lock" finds the ID of its lease in SHOAL_LEASE.`,
-		Example: `  shoal ctl kv put hello world --txn
+		Example: `  shoal ctl kv put hello world
   shoal ctl kv put 'a\x00b' 'line\n'
   shoal ctl kv put picture.png - < picture.png
   shoal ctl kv put session token --ttl 30m`,
@@ -263,8 +292,7 @@ func (k *kv) delCommand() *cobra.Command {
 		Use:   "del KEY…",
 		Short: "Delete keys; one that is not there is no error",
 		Long: `Delete keys; one that is not there is no error. With --prefix all keys that begin with it are deleted, however
-many there are. "shoal ctl kv scan --prefix" shows them before. --all deletes the raw keys of a keyspace, or with
---txn those of its transactions.`,
+many there are. "shoal ctl kv scan --prefix" shows them before. --all deletes all keys of a keyspace.`,
 		Example: `  shoal ctl kv del hello
   shoal ctl kv del --prefix bench/
   shoal ctl kv del --all --keyspace shop # in a cluster with this keyspace
@@ -332,16 +360,18 @@ func (k *kv) ttlCommand() *cobra.Command {
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			keys, err := k.parse(args)
-			if err != nil {
+			var key []byte
+			var ttl *uint64
+			err := k.do(cmd, args, func(ctx context.Context, r records, words [][]byte) (err error) {
+				key = words[0]
+				ttl, err = r.ttl(ctx, key)
 				return err
-			}
-			ttl, err := k.remainingTTL(cmd, keys[0])
+			})
 			if err != nil {
 				return err
 			}
 			if ttl == nil {
-				return k.missing(keys[0])
+				return k.missing(key)
 			}
 			if k.output == asJSON {
 				return k.print(cmd.OutOrStdout(), struct {

@@ -18,7 +18,6 @@ import (
 	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/keyrange"
-	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // The commands of this file run on the code of the HTTP gateway, and have its guarantees and limits.
@@ -33,35 +32,25 @@ func (k *kv) withClient(cmd *cobra.Command, action func(context.Context, *kvclie
 	if err := k.chooseKeys(ctx); err != nil {
 		return err
 	}
-	raw := !k.txn
-	if k.keyspace == "" {
-		pd, err := k.api()
-		if err != nil {
-			return err
-		}
-		space, err := keySpaceOf(ctx, pd)
-		if err == nil && k.txn {
-			err = space.becomeTxn()
-		}
-		if cmd.Name() == "atomic" && space.data == registration.RawData {
-			return errors.New("the cluster holds raw keys, which have no transactions: `shoal ctl kv cas` changes one key; " +
-				"for transactions, " + space.data.WayToChange())
-		}
-		if raw = !space.data.HasTransactions(); err != nil {
-			return k.explain(ctx, err)
-		}
-		k.rawInUnused = space.data == ""
-	}
 	cluster, err := k.reach()
 	if err != nil {
 		return err
 	}
-	c, err := kvclient.Open(ctx, cluster, kvclient.Options{Keyspace: k.keyspace, Raw: raw})
+	c, err := kvclient.Open(ctx, cluster, kvclient.Options{Keyspace: k.keyspace, Raw: !k.txn})
 	if err != nil {
 		return k.explain(ctx, err)
 	}
 	defer c.Close(ctx)
 	return action(ctx, c)
+}
+
+// needTxn chooses transactions for a feature that raw keys lack.
+func (k *kv) needTxn(feature string) error {
+	if k.chosen == rawKeys {
+		return errors.Errorf("%s is for transactions, and --txn=false selects raw keys", feature)
+	}
+	k.chosen = txnKeys
+	return nil
 }
 
 func (k *kv) apply(cmd *cobra.Command, r *kvclient.Request) (res kvclient.Result, err error) {
@@ -106,9 +95,6 @@ func (k *kv) countCommand() *cobra.Command {
 				}
 				if k.output == asJSON {
 					return k.print(cmd.OutOrStdout(), map[string]int{"count": n}, nil)
-				}
-				if n == 0 && k.keyspace != "" && !k.txnFlag.Changed {
-					fmt.Fprintln(cmd.ErrOrStderr(), "no keys match"+k.otherKeys())
 				}
 				_, err = fmt.Fprintln(cmd.OutOrStdout(), n)
 				return err
@@ -212,7 +198,7 @@ operations take effect together. Words are quoted as in a shell.
 
 Conditions see the state before the transaction, and each operation sees the earlier
 ones. The command prints the existing keys of get, add, max and min, with their values.
-It is not for raw keys, and makes an unused cluster hold transactions.
+It is not for raw keys.
 
 A VERSION is the fencing token of "shoal ctl lock", or an ETag of the HTTP gateway.
 
@@ -226,7 +212,9 @@ A VERSION is the fencing token of "shoal ctl lock", or an ETag of the HTTP gatew
 			if err != nil {
 				return err
 			}
-			k.txn = true
+			if err := k.needTxn("`kv atomic`"); err != nil {
+				return err
+			}
 			res, err := k.apply(cmd, r)
 			if err != nil || k.output != asJSON && !r.Has(kvclient.Get) && !r.Computes() {
 				return k.done(cmd, err)

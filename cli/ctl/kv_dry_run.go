@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
 	stderrors "errors"
 	"io"
@@ -29,7 +30,7 @@ func (i *imports) rehearse(ctx context.Context, cmd *cobra.Command, b *batcher) 
 	if err != nil {
 		return err
 	}
-	b.limits.txn = i.txn || i.keyspace == "" && space.data.HasTransactions()
+	b.limits.txn = i.txn
 	b.limits.besideKeyspaces = i.keyspace == "" && space.data == registration.KeyspaceData
 	if err := i.checkFamily(b.limits.txn); err != nil {
 		return err
@@ -49,7 +50,7 @@ func (i *imports) rehearse(ctx context.Context, cmd *cobra.Command, b *batcher) 
 }
 
 // targetSpace returns the cluster's kind of data, or an error if the cluster would refuse the flags --txn and
-// --keyspace. Without an answer, it treats the cluster as unused.
+// --keyspace. It sets i.txn. Without an answer, it treats the cluster as unused.
 func (i *imports) targetSpace(ctx context.Context, cmd *cobra.Command) (space keySpace, err error) {
 	ctx, cancel := context.WithTimeout(ctx, min(i.timeout, dryRunTimeout))
 	defer cancel()
@@ -60,11 +61,13 @@ func (i *imports) targetSpace(ctx context.Context, cmd *cobra.Command) (space ke
 	switch {
 	case err != nil:
 		cmd.PrintErrf("only the file is checked, and not whether it suits the cluster: %v\n", err)
+		i.txn = i.choice() != rawKeys
 		return keySpace{}, nil
-	case i.keyspace == "" && i.txn:
-		return space, space.becomeTxn()
-	case i.keyspace == "", i.keyspace == keyspace.DefaultName && space.data == "":
+	case space.data == "" && (i.keyspace == "" || i.keyspace == keyspace.DefaultName):
+		i.txn = i.choice() != rawKeys
 		return space, nil
+	case i.keyspace == "":
+		return space, i.chooseKeys(ctx)
 	case space.data != "" && space.data != registration.KeyspaceData:
 		return space, errors.Errorf("the cluster holds %s data, and has no keyspaces: leave --keyspace out", space.data)
 	}
@@ -72,7 +75,9 @@ func (i *imports) targetSpace(ctx context.Context, cmd *cobra.Command) (space ke
 	if err == nil && k.State != api.KeyspaceEnabled {
 		err = errors.Errorf("keyspace %q is not enabled", i.keyspace)
 	}
-	i.txn = selectsTxn(i.txn, i.txnFlag, k.Config)
+	if err == nil {
+		i.txn, err = i.keyspaceUsesTxn(ctx, i.keyspace, cmp.Or(i.choice(), keySet(k.Config[defaultKeys])))
+	}
 	return space, err
 }
 

@@ -27,7 +27,7 @@ func schedulerWith(t *testing.T, data string) string {
 			finished := registration.Cluster{Data: registration.Data(data), Known: feature.Latest, Finished: feature.Latest}
 			json.NewEncoder(w).Encode(finished)
 		case name == "shop":
-			fmt.Fprint(w, `{"state":"ENABLED"}`)
+			fmt.Fprint(w, `{"state":"ENABLED","config":{"shoal_default_keys":"raw"}}`)
 		case name == "closed":
 			fmt.Fprint(w, `{"state":"DISABLED"}`)
 		default:
@@ -54,7 +54,7 @@ func TestADryRunFailsWhereTheImportWould(t *testing.T) {
 		{"raw", "--keyspace shop", "a,1", "has no keyspaces"},
 		{"transactional", "", "a,1 b,", ""},
 		{"upgrading", "", "a,1 b,", "row 2 (line 3): a value is empty"},
-		{"transactional", "--cf write", "a,1", "--cf is for raw keys"},
+		{"transactional", "--cf write", "a,1", "has raw keys only in keyspaces"},
 		{"keyspaces", "", "a,1 red,2", "row 2 (line 3): keys that begin with r or x"},
 		{"keyspaces", "--keyspace shop", "a, red,2", ""},
 		{"keyspaces", "--keyspace shop --cf lock", "a,1", "only the column family default"},

@@ -114,12 +114,12 @@ func (e *export) run(cmd *cobra.Command, name string) error {
 // stateKind applies --kind.
 func (e *export) stateKind() error {
 	switch {
+	case e.stated != "" && e.chosen != "" && e.chosen != keySet(e.stated):
+		return errors.Errorf("--kind %s contradicts --txn=%s", e.stated, &e.chosen)
 	case e.stated == "txn":
-		e.kind, e.txn = registration.TxnData, true
-	case e.stated == "raw" && e.txn:
-		return errors.New("--kind raw contradicts --txn")
+		e.kind, e.chosen = registration.TxnData, txnKeys
 	case e.stated == "raw":
-		e.kind, e.txnFlag.Changed = registration.RawData, true // like --txn=false
+		e.kind, e.chosen = registration.RawData, rawKeys
 	case e.stated != "":
 		return errors.Errorf("--kind is %q; it must be raw or txn", e.stated)
 	}

@@ -133,7 +133,7 @@ func (i *imports) run(cmd *cobra.Command, name string) error {
 		err = i.rehearse(ctx, cmd, &b)
 	} else {
 		err = i.withKV(ctx, func(data records) error {
-			b.limits.txn, b.put = i.connection.txn != nil, data.putAll
+			b.limits.txn, b.put = i.txn, data.putAll
 			b.limits.checkEmpty = sync.OnceValue(func() error { return i.checkEmptyValues(ctx) })
 			if i.ingest {
 				return i.load(ctx, &b, cmd.Flags().Changed("timeout"), p.waiting)

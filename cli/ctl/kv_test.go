@@ -32,6 +32,7 @@ func TestKV(t *testing.T) {
 	client, err := rawkv.NewClient(t.Context(), []string{pd}, config.DefaultConfig().Security)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, client.Close()) })
+	require.NoError(t, client.Delete(t.Context(), []byte("absent")), "this first write chooses raw keys")
 	c := kvCluster{client}
 	t.Run("Forms", c.forms)
 	t.Run("RawValues", c.rawValues)

@@ -14,7 +14,7 @@ import (
 )
 
 func leaseCommand(opts *options) *cobra.Command {
-	k := &kv{options: opts, txn: true}
+	k := &kv{options: opts, chosen: txnKeys}
 	cmd := &cobra.Command{
 		Use:   "lease",
 		Short: "Show and end leases",

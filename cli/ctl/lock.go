@@ -45,7 +45,7 @@ func lockGuardCommand() *cobra.Command {
 }
 
 func lockCommand(opts *options) *cobra.Command {
-	l := &locking{kv: kv{options: opts, txn: true}}
+	l := &locking{kv: kv{options: opts, chosen: txnKeys}}
 	cmd := &cobra.Command{
 		Use:   "lock NAME -- COMMAND…",
 		Short: "Run a command while holding a lock",

@@ -45,7 +45,7 @@ coming back. Old records are deleted: see "shoal ctl gc".`,
 			}
 			ctx, cancel := opts.context(cmd)
 			defer cancel()
-			return opts.connected(ctx, false, func(c *connection) error {
+			return opts.connected(ctx, "", func(c *connection) error {
 				h, now, err := q.read(ctx, opts, c, words[0])
 				if err != nil {
 					return err
@@ -83,7 +83,7 @@ func (q *mvccQuery) read(ctx context.Context, o *options, c *connection, key []b
 		return h, now, errors.New("the cluster holds no transactions, and other keys have neither locks nor old values: " +
 			o.ctl("kv get KEY") + " prints the value")
 	}
-	all, err := q.scope.wholeIn(ctx, o)
+	all, err := q.scope.whole(ctx, o)
 	if err != nil {
 		return h, now, err
 	}

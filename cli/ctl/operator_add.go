@@ -135,8 +135,8 @@ func operatorKindCommand(opts *options, kind operatorKind) *cobra.Command {
 			}
 			if len(keys) > 0 {
 				req.Policy = "usekey"
-				err = opts.asking(cmd, func(ctx context.Context, pd *pdapi.Client) error {
-					space, err := keySpaceOf(ctx, pd)
+				err = opts.asking(cmd, func(ctx context.Context, _ *pdapi.Client) error {
+					space, err := opts.spaceToDivide(ctx, scope{})
 					for _, key := range keys {
 						req.Keys = append(req.Keys, api.Key(space.boundary(key)).String())
 					}

@@ -105,7 +105,7 @@ func placementGetCommand(opts *options, f *forms) *cobra.Command {
 				error,
 			) {
 				if byKey {
-					user, err := in.keys(ctx, pd, lastKey(keys))
+					user, err := in.keys(ctx, opts, lastKey(keys))
 					if err != nil {
 						return nil, err
 					}

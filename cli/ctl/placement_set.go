@@ -152,7 +152,7 @@ Regions are divided where the range begins and ends. "shoal ctl placement remove
 		Example: `  shoal ctl placement replicas --prefix orders/ 5
   shoal ctl placement replicas user1 user5 1
   shoal ctl placement replicas z '' 5
-  shoal ctl placement replicas '' '' 5 --keyspace DEFAULT --txn`,
+  shoal ctl placement replicas '' '' 5 --keyspace DEFAULT`,
 		Args: cobra.RangeArgs(2, 3), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			last := len(args) - 1
@@ -168,10 +168,14 @@ Regions are divided where the range begins and ends. "shoal ctl placement remove
 				return err
 			}
 			return opts.asking(cmd, func(ctx context.Context, pd *pdapi.Client) error {
-				if span, err = in.span(ctx, pd, span); err != nil {
+				if span, err = in.span(ctx, opts, span); err != nil {
 					return err
 				}
-				rule, err := replicas(ctx, pd, span, n, in.txn)
+				space, err := opts.spaceToDivide(ctx, in)
+				if err != nil {
+					return err
+				}
+				rule, err := replicas(ctx, pd, space, span, n)
 				if err != nil {
 					return err
 				}
@@ -185,7 +189,7 @@ Regions are divided where the range begins and ends. "shoal ctl placement remove
 		},
 	}
 	cmd.Flags().BoolVar(&prefix, "prefix", false, "the keys that begin with START")
-	in.decidingFlags(cmd)
+	in.flags(cmd)
 	return cmd
 }
 
@@ -218,14 +222,7 @@ func replicasName(span keyrange.Range) string {
 }
 
 // replicas returns a rule for n replicas of a range. A new rule overrides the existing rules of the group.
-func replicas(ctx context.Context, pd *pdapi.Client, span keyrange.Range, n int, txn bool) (*placement.Rule, error) {
-	space, err := keySpaceOf(ctx, pd)
-	if err == nil && txn {
-		err = space.becomeTxn()
-	}
-	if err != nil {
-		return nil, err
-	}
+func replicas(ctx context.Context, pd *pdapi.Client, space keySpace, span keyrange.Range, n int) (*placement.Rule, error) {
 	rules, err := pd.Rules(ctx)
 	if err != nil {
 		return nil, err

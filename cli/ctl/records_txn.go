@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pingcap/errors"
-
 	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/kvclient"
@@ -120,14 +118,25 @@ func visibleParts(of *pages) []keyrange.Range {
 	return kvclient.WithoutReceipts(r, of.reverse)
 }
 
-// errNoTTL means that the cluster has begun to hold transactions after chooseKindForTTL chose raw keys.
-var errNoTTL = errors.New("the cluster has just begun to hold transactions: run the command again")
-
-func (t *txnRecords) ttl(context.Context, []byte) (*uint64, error) { return nil, errNoTTL }
+func (t *txnRecords) ttl(ctx context.Context, key []byte) (*uint64, error) {
+	s, err := t.snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	row, err := t.kv.Get(ctx, kvclient.Snapshot{TS: s.TS}, key, true)
+	if row.Value == nil {
+		return nil, withoutAdvice(ctx, err)
+	}
+	return &row.TTL, withoutAdvice(ctx, err)
+}
 
 func (t *txnRecords) put(ctx context.Context, key, value []byte, ttl uint64) error {
 	if ttl > 0 {
-		return errNoTTL
+		_, err := t.kv.Apply(ctx, &kvclient.Request{TTL: ttl, Ops: []kvclient.Op{{Kind: kvclient.Put, Key: key, Value: value}}})
+		if errcode.Of(err) == errcode.Undetermined {
+			noteWrite(ctx)
+		}
+		return withoutAdvice(ctx, err)
 	}
 	return t.putAll(ctx, [][]byte{key}, [][]byte{value})
 }

@@ -14,7 +14,7 @@ import (
 func TestARawWriteNamesTheRefusal(t *testing.T) {
 	c := shoaltest.Start(t, shoaltest.Stores(3))
 	t.Setenv(endpointsVariable, c.PD())
-	ctl(t, "kv", "put", "k", "v")
+	ctl(t, "kv", "put", "k", "v", "--txn=false")
 	c.StopStore(1)
 	c.StopStore(2)
 	_, err := runWith("", "kv", "put", "k", "w", "--timeout", "4s") // the store may still lead when it takes this

@@ -47,14 +47,16 @@ shown with its replicas, as their stores see them.`,
 			case len(args) > 0 && (len(keys) > 0 || in.keyspace != ""):
 				return errors.New("both an ID and --at or --keyspace; one of them selects the region")
 			case len(args)+len(keys) == 0:
-				return opts.listRegions(cmd, &f, nil, in.regions)
+				return opts.listRegions(cmd, &f, nil, func(ctx context.Context, pd *pdapi.Client) ([]api.Region, error) {
+					return in.regions(ctx, opts, pd)
+				})
 			}
 			return opts.ask(cmd, args, func(ctx context.Context, pd *pdapi.Client, id uint64) error {
 				out, err := borderFormOf(ctx, pd, f.out)
 				if err != nil {
 					return err
 				}
-				user, err := in.keys(ctx, pd, lastKey(keys))
+				user, err := in.keys(ctx, opts, lastKey(keys))
 				if err != nil {
 					return err
 				}
@@ -78,11 +80,11 @@ shown with its replicas, as their stores see them.`,
 }
 
 // regions returns the regions of the scope.
-func (s *scope) regions(ctx context.Context, pd *pdapi.Client) ([]api.Region, error) {
+func (s *scope) regions(ctx context.Context, o *options, pd *pdapi.Client) ([]api.Region, error) {
 	if s.keyspace == "" {
 		return pd.Regions(ctx)
 	}
-	all, err := s.whole(ctx, pd)
+	all, err := s.whole(ctx, o)
 	if err != nil {
 		return nil, err
 	}

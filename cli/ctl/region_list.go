@@ -30,7 +30,7 @@ func regionScanCommand(opts *options, f *forms) *cobra.Command {
 		Example: `  shoal ctl region scan
   shoal ctl region scan user1 user2 --limit 10
   shoal ctl region scan --prefix user
-  shoal ctl region scan --keyspace shop --txn`,
+  shoal ctl region scan --keyspace shop`,
 		Args: cobra.MaximumNArgs(2), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if limit < 1 {
@@ -45,7 +45,7 @@ func regionScanCommand(opts *options, f *forms) *cobra.Command {
 				if err != nil {
 					return nil, err
 				}
-				if span, err = in.span(ctx, pd, span); err != nil {
+				if span, err = in.span(ctx, opts, span); err != nil {
 					return nil, err
 				}
 				return pd.RegionsBetween(ctx, space.boundary(span.Start), space.boundary(span.End), limit)
@@ -109,11 +109,11 @@ func orders() map[string]order {
 }
 
 // top returns the first regions of a scope in an order. The scheduler sorts only all regions.
-func (s *scope) top(ctx context.Context, pd *pdapi.Client, by order, limit int) ([]api.Region, error) {
+func (s *scope) top(ctx context.Context, o *options, pd *pdapi.Client, by order, limit int) ([]api.Region, error) {
 	if s.keyspace == "" {
 		return pd.TopRegions(ctx, by.path, limit)
 	}
-	all, err := s.regions(ctx, pd)
+	all, err := s.regions(ctx, o, pd)
 	slices.SortStableFunc(all, func(a, b api.Region) int { return cmp.Compare(by.figure(b), by.figure(a)) })
 	return all[:min(limit, len(all))], err
 }
@@ -143,7 +143,7 @@ peers) or version (splits and merges).`,
 				return errors.Errorf("--limit is %d; it must be at least 1", limit)
 			}
 			return opts.listRegions(cmd, f, how.column, func(ctx context.Context, pd *pdapi.Client) ([]api.Region, error) {
-				return in.top(ctx, pd, how, limit)
+				return in.top(ctx, opts, pd, how, limit)
 			})
 		},
 	}

@@ -25,11 +25,11 @@ func splitCommand(opts *options, f *forms) *cobra.Command {
 		Short: "Divide a region at keys, or in the middle",
 		Long: "Asks the store that leads a region to divide it at keys, which must lie in the region, or in the middle of what it holds. " +
 			"The region keeps its id and its last part; the answer shows all parts. (`shoal ctl operator add split-region` has the scheduler do it, and does not wait.)\n\n" +
-			"In an unused cluster, the keys are raw ones, and it will hold raw data. With --txn they are keys of transactions.",
+			"In an unused cluster, the keys are those of transactions, and it will hold transactions. With --txn=false they are raw keys.",
 		Example: `  shoal ctl region split 12
   shoal ctl region split 12 user3000 user6000
   shoal ctl region split 12 7573 --read-as hex
-  shoal ctl region split 2 user3000 user6000 --txn`,
+  shoal ctl region split 2 user3000 user6000 --txn=false`,
 		Args: cobra.MinimumNArgs(1), ValidArgsFunction: opts.complete(regionIDs),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			keys, err := f.parse(args[1:])
@@ -37,16 +37,12 @@ func splitCommand(opts *options, f *forms) *cobra.Command {
 				return err
 			}
 			return opts.ask(cmd, args[:1], func(ctx context.Context, pd *pdapi.Client, id uint64) error {
-				out, err := borderFormOf(ctx, pd, f.out)
+				space, err := opts.spaceToDivide(ctx, in)
 				if err != nil {
 					return err
 				}
-				if in.txn {
-					if err := out.becomeTxn(); err != nil {
-						return err
-					}
-				}
-				if keys, err = in.keys(ctx, pd, keys...); err != nil {
+				out := borderForm{f.out, space}
+				if keys, err = in.keys(ctx, opts, keys...); err != nil {
 					return err
 				}
 				parts, err := splitRegion(ctx, pd, id, keys, out)
@@ -57,7 +53,7 @@ func splitCommand(opts *options, f *forms) *cobra.Command {
 			})
 		},
 	}
-	in.decidingFlags(cmd)
+	in.flags(cmd)
 	return cmd
 }
 

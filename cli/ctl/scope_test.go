@@ -40,7 +40,7 @@ func TestCommandsInAKeyspace(t *testing.T) {
 	t.Run("transactions", func(t *testing.T) { transactionsInAKeyspace(t, pd) })
 	t.Run("the prefix does not count as part of a key", func(t *testing.T) {
 		longest := strings.Repeat("k", 8<<10)
-		for _, flags := range [][]string{{"--keyspace", "shop"}, {"--keyspace", "shop", "--txn"}} {
+		for _, flags := range [][]string{{"--keyspace", "shop", "--txn=false"}, {"--keyspace", "shop", "--txn"}} {
 			ctl(t, append([]string{"kv", "put", longest, "v"}, flags...)...)
 			require.Equal(t, "v\n", ctl(t, append([]string{"kv", "get", longest}, flags...)...))
 			_, err := runWith("", append([]string{"kv", "put", longest + "k", "v"}, flags...)...)
@@ -79,17 +79,17 @@ func regionsInAKeyspace(t *testing.T) {
 	require.Eventually(t, func() bool { return len(starts("region --keyspace shop --txn")) == 2 }, time.Minute,
 		10*time.Millisecond)
 
-	require.Equal(t, []string{raw}, starts("region scan --keyspace shop"))
-	require.Equal(t, []string{txn, txn + "m"}, starts("region scan --keyspace shop --txn"))
+	require.Equal(t, []string{raw}, starts("region scan --keyspace shop --txn=false"))
+	require.Equal(t, []string{txn, txn + "m"}, starts("region scan --keyspace shop"))
 	require.Equal(t, []string{txn}, starts("region scan a b --keyspace shop --txn"))
 	require.Equal(t, []string{txn + "m"}, starts("region scan n --keyspace shop --txn"))
 	require.ElementsMatch(t, []string{txn, txn + "m"}, starts("region top --keyspace shop --txn"))
-	require.Equal(t, []string{raw}, starts("region top --by version --limit 1 --keyspace shop"))
+	require.Equal(t, []string{raw}, starts("region top --by version --limit 1 --keyspace shop --txn=false"))
 }
 
 func placementInAKeyspace(t *testing.T) {
 	ctl(t, "placement", "replicas", "", "", "2", "--keyspace", "bank")
-	for flags, want := range map[string]int{"--keyspace bank": 2, "--keyspace bank --txn": 1, "--keyspace shop": 1} {
+	for flags, want := range map[string]int{"--keyspace bank": 2, "--keyspace bank --txn=false": 1, "--keyspace shop": 1} {
 		rules := answerOf[[]placement.Rule](t, "placement get --at any "+flags)
 		require.Len(t, rules, 1, flags)
 		require.Equal(t, want, rules[0].Count, flags)

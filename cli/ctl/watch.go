@@ -23,7 +23,8 @@ type watching struct {
 	forms
 	from, until momentFlag
 	old, sorted bool
-	txn         bool
+	chosen      keySet // --txn
+	txn         bool   // the keys are known to be those of transactions
 	memory      size
 }
 
@@ -37,9 +38,8 @@ all. Of transactions only committed changes appear. Of raw keys all present valu
 appear first, and again after an interruption, because there are no old ones;
 --from, --until, --old and --sorted are for transactions.
 
-In a cluster with keyspaces, --keyspace chooses one: its raw keys, or with --txn
-those of its transactions. A keyspace that was created with --txn shows its
-transactions by default. Without --keyspace, the changes of all transactions appear,
+In a cluster with keyspaces, --keyspace chooses one, and --txn its transactions or
+raw keys, as in "shoal ctl kv". Without --keyspace, the changes of all transactions appear,
 and their keys begin with the prefixes of their keyspaces.
 
 Without --from, the changes from now on appear. --from and --until take a time
@@ -62,7 +62,7 @@ it in "gaps".`,
   shoal ctl watch user/ --old
   shoal ctl watch user/ --from 10m -o json | program
   shoal ctl watch user/ --keyspace shop
-  shoal ctl watch user/ --keyspace shop --txn --from 10m`,
+  shoal ctl watch user/ --keyspace shop --from 10m`,
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE:              w.run,
@@ -75,7 +75,7 @@ it in "gaps".`,
 	f.BoolVar(&w.sorted, "sorted", false, "print the changes of all keys in the order of their commits")
 	f.Var(&w.memory, "memory", "limit for the changes that are kept until they are resolved, as with --sorted")
 	f.StringVar(&w.keyspace, "keyspace", "", "the `keyspace` of the keys, such as DEFAULT")
-	f.BoolVar(&w.txn, "txn", false, "only transactions, not raw keys; with --keyspace: its transactions")
+	w.chosen.addFlag(f, txnFlagHelp)
 	return cmd
 }
 
@@ -137,12 +137,15 @@ func (p *changePrinter) end(cmd *cobra.Command, err error) error {
 	return p.advise(err)
 }
 
-// chooseKeys sets w.txn if the command's keyspace has transactions as its default.
+// chooseKeys sets w.txn. Outside of keyspaces, the watcher itself follows whichever keys the cluster holds.
 func (w *watching) chooseKeys(cmd *cobra.Command) (err error) {
+	if w.txn = w.chosen == txnKeys; w.keyspace == "" {
+		return nil
+	}
 	ctx, cancel := w.context(cmd)
 	defer cancel()
-	w.txn, err = w.keyspaceSelectsTxn(ctx, w.txn, cmd.Flags().Lookup("txn"))
-	return err
+	w.txn, err = w.keyspaceUsesTxn(ctx, w.keyspace, w.chosen)
+	return w.explain(ctx, err)
 }
 
 // checkRaw returns an error if a flag for transactions selects changes of a keyspace's raw keys.
@@ -164,7 +167,7 @@ func (w *watching) timestamp(ctx context.Context, flag *momentFlag) (_ uint64, e
 	var now uint64 // of the scheduler, whose clock may differ from this machine's
 	ctx, cancel := context.WithTimeout(ctx, w.options.timeout)
 	defer cancel()
-	err = w.connected(ctx, true, func(c *connection) (err error) {
+	err = w.connected(ctx, txnKeys, func(c *connection) (err error) {
 		now, err = c.txn.Timestamp(ctx)
 		return err
 	})

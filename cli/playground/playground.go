@@ -94,7 +94,7 @@ With --in-process the cluster is one process, which takes about a quarter of the
 
 The files of --kv.config and --pd.config are those of "shoal store" and "shoal scheduler". Names, addresses, directories and log
 files of the parts are the playground's own; it ignores these keys in the file.`,
-		Example: `  shoal playground --enable-txn
+		Example: `  shoal playground
   shoal playground --pd 3
   shoal playground --kv 5 --data-dir ./cluster --port-offset 100
   shoal playground --kv 1 --in-process --engine mem
@@ -120,7 +120,7 @@ func (o *Options) register(f *pflag.FlagSet) {
 	f.IntVar(&o.Stores, "kv", 3, "`number` of stores")
 	f.IntVar(&o.Schedulers, "pd", 1, "`number` of schedulers; 3 go on when one is lost")
 	f.BoolVar(&o.EnableTxn, "enable-txn", false,
-		"let the cluster hold transactions, which Shoal's clients need (default: the first write decides)")
+		"let the cluster hold transactions even if its first write is a raw key")
 	f.BoolVar(&o.InProcess, "in-process", false, "run everything in this one process, which takes less memory")
 	f.BoolVar(&o.TLS, "tls", false, "encrypt all connections, with certificates that are made in the data directory")
 	f.BoolVar(&o.NoHTTP, "no-http", false, "do not serve the keys over HTTP, at port 8379")
@@ -295,24 +295,13 @@ func (p *playground) watch() error {
 			if p.files.Enabled() {
 				p.printf("  every client needs a certificate; for the commands below:\n  export %s\n", p.variables())
 			}
-			p.printf("  see  %s/dashboard\n  try  %s kv put hello world%s\n       %s store\n%s  stop with Ctrl-C\n",
-				p.url(first), p.ctl(pd), putFlags(ctx, api), p.ctl(pd), curl)
+			p.printf("  see  %s/dashboard\n  try  %s kv put hello world\n       %s store\n%s  stop with Ctrl-C\n",
+				p.url(first), p.ctl(pd), p.ctl(pd), curl)
 		case <-late:
 			return errors.Errorf("the cluster is not ready after %d s (--db.timeout): %s",
 				p.ReadyWithin, whatIsMissing(ctx, api, p.Stores))
 		}
 	}
-}
-
-// putFlags returns the flags of the put that the playground suggests. Without --txn, that put would make an
-// unused cluster hold raw keys, and the cluster would refuse most recipes of the manual.
-func putFlags(ctx context.Context, pd *pdapi.Client) string {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	if data, err := pd.Data(ctx); err == nil && data.Kind != "" {
-		return ""
-	}
-	return " --txn"
 }
 
 // printTable prints the stores and schedulers.

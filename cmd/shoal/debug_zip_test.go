@@ -38,7 +38,7 @@ func TestDebugZip(t *testing.T) {
 		playground, first []string
 		redaction         string
 	}{
-		"raw keys":              {nil, nil, "off"},
+		"raw keys":              {nil, []string{"--txn=false"}, "off"},
 		"transactions with TLS": {[]string{"--tls"}, []string{"--txn"}, "marker"},
 	} {
 		t.Run(kind, func(t *testing.T) {

@@ -28,7 +28,7 @@ func TestTheReadmeAndTheGuides(t *testing.T) {
 		t.Skip("needs curl")
 	}
 	t.Setenv("TMPDIR", t.TempDir()) // for the socket, so that no other playground is found
-	c := startCluster(t, filepath.Join(t.TempDir(), "cluster"), "--enable-txn",
+	c := startCluster(t, filepath.Join(t.TempDir(), "cluster"),
 		"--kv.config", sample(t, `raftstore.pd-store-heartbeat-tick-interval = "300ms"`))
 	term := newTerminal(t, c)
 	follow := func(page string) { t.Run(filepath.Base(page), func(t *testing.T) { term.follow(t, page) }) }

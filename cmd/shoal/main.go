@@ -64,7 +64,7 @@ Start with "shoal playground", which runs a whole cluster on this machine until 
 the cluster and its data. A cluster on several machines is one "shoal scheduler", or three, and a "shoal store" on each. Programs
 in other languages than Go also need a gateway, "shoal http".`,
 		Example: `  shoal playground
-  shoal ctl kv put hello world --txn
+  shoal ctl kv put hello world
   shoal ctl kv get hello
   shoal ctl store`,
 		SilenceUsage:  true,

@@ -52,7 +52,7 @@ func must(t *testing.T, args ...string) string {
 func putFirst(t *testing.T, pd, key, value string) {
 	t.Helper()
 	var notes strings.Builder
-	put := shoal("ctl", "--pd", pd, "kv", "put", key, value)
+	put := shoal("ctl", "--pd", pd, "kv", "put", key, value, "--txn=false")
 	put.Stderr = &notes
 	out, err := put.Output()
 	require.NoError(t, err, notes.String())

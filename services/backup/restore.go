@@ -291,8 +291,8 @@ func (r *restoring) isEmpty(ctx context.Context) (bool, error) {
 }
 
 func (r *restoring) errKeyspaceHolds() error {
-	return errors.Errorf("keyspace %q is not empty: choose another one, or delete its keys; `shoal ctl kv del --all --keyspace %s` "+
-		"deletes the raw ones, and with --txn those of transactions", r.Keyspace, r.Keyspace)
+	return errors.Errorf("keyspace %q is not empty: choose another one, or delete its keys; `shoal ctl kv del --all --keyspace %s "+
+		"--txn=false` deletes the raw ones, and with --txn those of transactions", r.Keyspace, r.Keyspace)
 }
 
 // sum computes summaries of spans region by region. It calls take with the first key of each part, one call

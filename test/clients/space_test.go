@@ -39,10 +39,8 @@ func (s *space) mayWriteSeveral() bool { return !s.dropsFailedLookups || !s.clus
 func (s *space) ctl(args ...string) []byte {
 	if s.keyspace != "" {
 		args = append(args, "--keyspace", s.keyspace)
-		if s.kind == txn {
-			args = append(args, "--txn")
-		}
 	}
+	args = append(args, "--txn="+strconv.FormatBool(s.kind == txn))
 	return s.cluster.ctl(append(args, "-o", "json")...)
 }
 

@@ -110,7 +110,7 @@ var keyspaceQuestions = []string{
 	"keyspace create new",
 	"keyspace disable new",
 	"keyspace enable new",
-	"kv ttl expires --keyspace shop",
+	"kv ttl expires --keyspace shop --txn=false",
 	"top --interval 100ms",
 	"upgrade finish",
 	"keyspace limit new --space 1GiB --requests 5000 --read-bandwidth 50MiB --write-bandwidth 10MiB",

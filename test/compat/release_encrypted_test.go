@@ -19,7 +19,7 @@ func (c *cluster) fillEncrypted(bin string) {
 	c.configure(run)
 	for _, name := range []string{"shop", "gone"} {
 		run("keyspace", "create", name)
-		run("kv", "put", "small", "value", "--keyspace", name)
+		run("kv", "put", "small", "value", "--keyspace", name, "--txn=false")
 		run("kv", "put", "large", strings.Repeat("value;", 2000), "--keyspace", name, "--txn")
 	}
 	run("keyspace", "limit", "shop", "--space", "1GiB", "--requests", "5000")
@@ -30,7 +30,7 @@ func (c *cluster) fillEncrypted(bin string) {
 	run("access", "revoke-cert", c.certificates["shop"].Cert)
 	run("store", "compact", fmt.Sprint(c.storeAt(0)))
 	c.WaitWhole()
-	run("kv", "put", "late", "only in the logs", "--keyspace", "shop")
+	run("kv", "put", "late", "only in the logs", "--keyspace", "shop", "--txn=false")
 }
 
 // describeEncrypted lists what fillEncrypted has left.
@@ -48,7 +48,7 @@ func (c *cluster) describeEncrypted() string {
 	}
 	c.ctlJSON(&access, "access", "list")
 	return fmt.Sprintf("keyspaces %+v\ntokens %+v\nrevoked keys %v\n%s%s", keyspaces, tokens, access.Revoked,
-		c.export("--keyspace", "shop"), c.export("--keyspace", "shop", "--txn"))
+		c.export("--keyspace", "shop", "--txn=false"), c.export("--keyspace", "shop", "--txn"))
 }
 
 // useEncrypted reads the release's audit records, and uses the name of the deleted keyspace again.

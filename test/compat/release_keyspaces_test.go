@@ -17,6 +17,7 @@ import (
 var withKeyspaces = setup{storeFlags: []string{"--config", "testdata/keyspaces.toml"}, tls: true}
 
 // spaces are the flags of `shoal ctl kv` for each set of keys that fillKeyspaces writes and leaves readable.
+// The commands have --txn=false before these flags, so those without --txn select raw keys.
 var spaces = []string{
 	"--keyspace DEFAULT", "--keyspace bank", "--keyspace bank --txn", "--keyspace shop", "--keyspace shop --txn", "--txn",
 }
@@ -39,11 +40,11 @@ func (c *cluster) fillKeyspaces(bin string) {
 		}
 		file := filepath.Join(c.t.TempDir(), "rows.ndjson")
 		require.NoError(c.t, os.WriteFile(file, []byte(text.String()), 0o600))
-		words("kv import %s %s", file, space)
+		words("kv import --txn=false %s %s", file, space)
 	}
 	for _, space := range spaces {
 		load(space, "a/", 5, 1)
-		words("kv del a/03 %s", space)
+		words("kv del --txn=false a/03 %s", space)
 	}
 	load("--keyspace shop --txn", "blob/", 4, 200)
 	load("--keyspace shop", "img/", 48, 4000)
@@ -53,8 +54,8 @@ func (c *cluster) fillKeyspaces(bin string) {
 			return len(blobs) > 0
 		})
 	}
-	words("kv put expires later --ttl 2000000h --keyspace shop")
-	words("kv put kept meanwhile --keyspace closed")
+	words("kv put expires later --ttl 2000000h --keyspace shop --txn=false")
+	words("kv put kept meanwhile --keyspace closed --txn=false")
 	words("keyspace disable closed")
 	words("access grant root admin")
 	words("access grant shop write --keyspace shop")
@@ -100,13 +101,13 @@ func (c *cluster) describeKeyspaces() string {
 		fmt.Fprintf(&w, "grant %v\n", g)
 	}
 	for _, space := range spaces {
-		fmt.Fprintf(&w, "keys of %s\n%s", space, c.export(strings.Fields(space)...))
+		fmt.Fprintf(&w, "keys of %s\n%s", space, c.export(strings.Fields("--txn=false "+space)...))
 	}
 	for _, key := range []string{"a/00", "expires"} {
 		var ttl struct {
 			Seconds uint64 `json:"ttl_seconds"`
 		}
-		c.ctlJSON(&ttl, "kv", "ttl", key, "--keyspace", "shop")
+		c.ctlJSON(&ttl, "kv", "ttl", key, "--keyspace", "shop", "--txn=false")
 		fmt.Fprintf(&w, "%q expires in %d centuries\n", key, (ttl.Seconds+century/2)/century)
 	}
 	return w.String()
@@ -118,7 +119,7 @@ const century = 100 * 365 * 86400
 func (c *cluster) useKeyspaces() {
 	bin := c.Scheduler.Bin
 	c.waitRefused(bin)
-	_, err := c.ctlAs("shop", bin, "kv", "put", "new", "value", "--keyspace", "shop")
+	_, err := c.ctlAs("shop", bin, "kv", "put", "new", "value", "--keyspace", "shop", "--txn=false")
 	require.NoError(c.t, err)
 	out, err := c.ctlAs("shop", bin, "kv", "get", "a/01", "--keyspace", "bank")
 	require.NoError(c.t, err)

@@ -216,7 +216,7 @@ func (c *cluster) holdVersions(safe uint64) {
 // fill writes some data of every kind that a cluster of raw values can store.
 func (c *cluster) fill(bin string) {
 	t, ctx, run := c.t, context.Background(), c.runner(bin)
-	run("region", "split", fmt.Sprint(c.Regions()[0].ID), "b", "c", "merged", "orders/5", "z")
+	run("region", "split", fmt.Sprint(c.Regions()[0].ID), "b", "c", "merged", "orders/5", "z", "--txn=false")
 	c.waitRegions(6)
 
 	// A rule makes the scheduler split regions at the boundaries of its range. A merge leaves a tombstone on

@@ -126,7 +126,7 @@ has_even_stores() {
 # regions have spread.
 divide_accounts() {
 	local size=$(($2 / $3 + 1)) region
-	ctl "$1" kv put a 1 --txn >/dev/null
+	ctl "$1" kv put a 1 >/dev/null
 	retry has_even_stores "$1"
 	region=$(api "$1" regions | jq '.regions[0].id')
 	seq -f 'bench/%019.0f' $size $size "$2" |

@@ -17,7 +17,7 @@ load() {
 
 for kind in raw txn; do
 	start_shoal $kind
-	[ $kind = txn ] || ctl $kind kv put raw keys >/dev/null
+	[ $kind = txn ] || ctl $kind kv put raw keys --txn=false >/dev/null
 	load "${url[$kind]}/v1/batch" ops "{\"op\":\"put\",\"key\":\"%06g\",\"value\":\"$(printf 'v%.0s' {1..128})\"}"
 done
 start_etcd

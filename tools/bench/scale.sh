@@ -106,7 +106,7 @@ divide() {
 	region=$(ids region | sed -n 1p)
 	"$shoal" ctl balancer pause all 10m # a region that is being moved refuses to split
 	seq -f 'bench/%012.0f' $((100000 / $1)) $((100000 / $1)) 99999 | sed -n "1,$(($1 - 1))p" |
-		xargs -n 50 "$shoal" ctl --timeout 1m region split "$region"
+		xargs -n 50 "$shoal" ctl --timeout 1m region split --txn=false "$region"
 	"$shoal" ctl balancer resume all
 	"$shoal" ctl store limit all 6000
 	"$shoal" bench raw --workload read -q --duration 1s --warmup 0s

@@ -168,7 +168,7 @@ func (c *cluster) testOwn(ctx context.Context, raw *rawkv.Client, txn *txnkv.Cli
 	require.NoError(c.t, err)
 	require.Len(c.t, found, 1)
 	require.NoError(c.t, set(ctx, txn, "a"))
-	out, err := c.asShop("kv", "get", "a", "--keyspace", "shop")
+	out, err := c.asShop("kv", "get", "a", "--keyspace", "shop", "--txn")
 	require.NoError(c.t, err, out)
 }
 
@@ -204,7 +204,7 @@ func (c *cluster) testScatter(ctx context.Context, txn *txnkv.Client) {
 		return err == nil && first != nil && first.Meta != nil && string(first.Meta.EndKey) == "m"
 	}, 30*time.Second, 100*time.Millisecond, "the scheduler shows the new region to its owner")
 	var foreign struct{ ID uint64 }
-	shown := c.Run("ctl", "region", "--at", "a", "--keyspace", "bank", "-o", "json")
+	shown := c.Run("ctl", "region", "--at", "a", "--keyspace", "bank", "--txn=false", "-o", "json")
 	require.NoError(c.t, json.Unmarshal([]byte(shown), &foreign))
 	_, err = txn.GetPDClient().ScatterRegions(ctx, []uint64{foreign.ID})
 	require.ErrorContains(c.t, err, "certificate 'shop' may not write keyspace 'bank'")

@@ -98,7 +98,7 @@ func TestAuditTrailAndMonitor(t *testing.T) {
 	for _, command := range []string{
 		"keyspace create shop", "access grant root admin", "access grant ops monitor", "access audit",
 		"access grant shop write --keyspace shop --prefix " + mark, "config set max-replicas 1",
-		"kv put --keyspace shop " + mark + " v",
+		"kv put --txn=false --keyspace shop " + mark + " v",
 	} {
 		c.Run(append([]string{"ctl"}, strings.Fields(command)...)...)
 	}

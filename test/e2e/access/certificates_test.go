@@ -103,7 +103,7 @@ func (c *cluster) testNames() {
 
 	for _, commonName := range []string{"root", "member"} {
 		team := named("team", commonName, shop)
-		out, err := c.ctlAs(team, "kv put --keyspace shop a 1")
+		out, err := c.ctlAs(team, "kv put --txn=false --keyspace shop a 1")
 		require.NoError(c.t, err, out)
 		for _, addr := range []string{c.follower(), c.Status[0]} {
 			code, text := c.send(c.as(team).HTTPClient(), addr, "GET /debug/pprof/", strings.NewReplacer())

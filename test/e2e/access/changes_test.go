@@ -67,7 +67,7 @@ func TestGrantsForChangesAndBulkLoads(t *testing.T) {
 	c.Run("ctl", "access", "enforce")
 	const denied = "permission denied: certificate 'shop' may not "
 	put := func() string {
-		out, _ := c.asShop("kv", "put", "a", "v", "--keyspace", "shop")
+		out, _ := c.asShop("kv", "put", "a", "v", "--keyspace", "shop", "--txn=false")
 		return out
 	}
 	require.Eventually(t, func() bool { return strings.Contains(put(), denied+"write keyspace 'shop'") }, testTimeout,
@@ -79,7 +79,7 @@ func TestGrantsForChangesAndBulkLoads(t *testing.T) {
 	txn, err := c.watch(ctx, watch.Options{Keyspace: "shop", Txn: true})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, txn.Close()) }()
-	c.Run("ctl", "kv", "put", "a", "raw", "--keyspace", "shop")
+	c.Run("ctl", "kv", "put", "a", "raw", "--keyspace", "shop", "--txn=false")
 	awaitChange(ctx, t, raw, "a", "raw")
 	c.Run("ctl", "kv", "put", "a", "transaction", "--keyspace", "shop", "--txn")
 	awaitChange(ctx, t, txn, "a", "transaction")
@@ -99,7 +99,7 @@ func TestGrantsForChangesAndBulkLoads(t *testing.T) {
 
 	rows := filepath.Join(t.TempDir(), "rows.csv")
 	require.NoError(t, os.WriteFile(rows, []byte("key,value\nb,loaded\n"), 0o600))
-	load := []string{"kv", "import", rows, "--ingest", "--keyspace", "shop"}
+	load := []string{"kv", "import", rows, "--ingest", "--keyspace", "shop", "--txn=false"}
 	out, err := c.asShop(load...)
 	require.Error(t, err, out)
 	require.Contains(t, out, denied+"write keyspace 'shop'")

@@ -101,7 +101,7 @@ func TestEachKindOfData(t *testing.T) {
 		c := small(t, "")
 		a := start(t, c).api(t)
 		a.is(a.get("/keys/hello"), 404, "not_found")
-		c.Run("ctl", "kv", "put", "hello", "world")
+		c.Run("ctl", "kv", "put", "hello", "world", "--txn=false")
 		require.Equal(t, "world", a.get("/keys/hello").body, "the gateway notices the kind of data at once")
 		c.Split("p/03", "p/07")
 		each(t, c, a, "", true)

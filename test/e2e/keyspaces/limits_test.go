@@ -236,7 +236,7 @@ func aFullKeyspace(t *testing.T, c *process.Cluster, shop *rawkv.Client) {
 	require.Contains(t, c.Run("ctl", "keyspace", "list"), "full")
 	rows := filepath.Join(t.TempDir(), "rows.csv")
 	require.NoError(t, os.WriteFile(rows, []byte("key,value\na,1\n"), 0o600))
-	require.Contains(t, fails(t, c, "ctl", "kv", "import", rows, "--ingest", "--keyspace", "shop"), full)
+	require.Contains(t, fails(t, c, "ctl", "kv", "import", rows, "--ingest", "--keyspace", "shop", "--txn=false"), full)
 	require.Contains(t, fails(t, c, "ctl", "kv", "put", "a", "1", "--txn", "--keyspace", "shop"), full)
 	backup := filepath.Join(t.TempDir(), "backup")
 	c.Run("ctl", "backup", backup, "--keyspace", "shop")

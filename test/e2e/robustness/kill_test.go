@@ -85,7 +85,7 @@ func TestKillStoresWithTLS(t *testing.T) {
 
 func killStores(t *testing.T, setup process.Setup, kills int) {
 	c := setup.Start(t, process.Binary(t))
-	c.Split(marked + " 32") // now the schedulers also know a key
+	c.Split(marked+" 32", "--txn=false") // now the schedulers also know a key
 	defer config.UpdateGlobal(func(g *config.Config) { g.Security = c.ClientSecurity() })()
 	client, err := rawkv.NewClient(context.Background(), strings.Split(c.PD(), ","), c.ClientSecurity())
 	require.NoError(t, err)

@@ -97,7 +97,8 @@ func (c *Cluster) whole() bool {
 	return len(regions) > 0
 }
 
-// Split splits the first region at keys.
+// Split splits the first region at keys. An unused cluster then holds transactions, unless a further word is
+// --txn=false.
 func (c *Cluster) Split(keys ...string) {
 	c.t.Helper()
 	regions := c.Regions()
