@@ -134,9 +134,6 @@ func (k *grantKeys) parsedPrefix(cmd *cobra.Command) (access.Prefix, error) {
 	if !cmd.Flags().Changed("prefix") {
 		return nil, nil
 	}
-	if k.prefix == "" {
-		return nil, errors.New("--prefix is empty: omit it to select all keys")
-	}
 	prefix, err := form.Escaped.Parse(k.prefix)
 	return prefix, errors.Annotate(err, "--prefix")
 }

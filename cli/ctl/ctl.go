@@ -119,22 +119,24 @@ environment variable ` + endpointsVariable + `, or where "shoal playground" has 
 		watchCommand(opts), auditLogCommand(opts), leaseCommand(opts), lockCommand(opts), lockGuardCommand(),
 		debugCommand(opts), backupCommand(opts), restoreCommand(opts),
 	)
-	opts.leaveAfter(cmd)
+	opts.wrapCommands(cmd)
 	return cmd, opts
 }
 
-// leaveAfter makes each command of a tree call leave when it ends, because a shell runs any number of
-// commands in one process. It wraps RunE, because cobra skips PostRun hooks after an error. A hook that calls
-// reach must call leave itself.
-func (o *options) leaveAfter(cmd *cobra.Command) {
+// wrapCommands makes each command of a tree refuse empty words, and call leave when it ends, because a shell
+// runs any number of commands in one process. It wraps RunE, because cobra skips PostRun hooks after an error.
+func (o *options) wrapCommands(cmd *cobra.Command) {
 	if run := cmd.RunE; run != nil {
 		cmd.RunE = func(cmd *cobra.Command, args []string) error {
+			if err := refuseEmpty(cmd, args); err != nil {
+				return err
+			}
 			defer o.leave()
 			return run(cmd, args)
 		}
 	}
 	for _, sub := range cmd.Commands() {
-		o.leaveAfter(sub)
+		o.wrapCommands(sub)
 	}
 }
 

@@ -211,7 +211,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		{[]string{"kv", "put", "k"}, "accepts 2 arg"},
 		{[]string{"kv", "del"}, "requires at least 1 arg"},
 		{[]string{"kv", "del", "k", "--prefix", "p"}, "omit KEY"},
-		{[]string{"kv", "del", "--prefix", ""}, "--prefix is empty, which would delete every key"},
+		{[]string{"kv", "del", "--prefix", ""}, "--prefix is empty"},
 	} {
 		_, err := run(t, tc.args...)
 		require.ErrorContains(t, err, tc.want, tc.args)

@@ -259,7 +259,7 @@ With --lease the key of a transaction is deleted when that lease ends. A command
 			case err != nil:
 				return err
 			case len(parsed[0]) == 0:
-				return errors.New("an empty key, perhaps from a variable that is not set; only client libraries write one")
+				return errors.New("the key is empty; only client libraries write one")
 			case len(parsed) == 2:
 				value = parsed[1]
 			}
@@ -328,14 +328,13 @@ many there are. "shoal ctl kv scan --prefix" shows them before. --all deletes al
 	return cmd
 }
 
-// deletePrefix deletes a range. It refuses the empty prefix, which may come from a variable that is not set.
 func (k *kv) deletePrefix(cmd *cobra.Command, word string) error {
 	prefix, err := k.parseFlag("prefix", word)
 	if err != nil {
 		return err
 	}
-	if len(prefix) == 0 {
-		return errors.New("--prefix is empty, which would delete every key of the cluster; say which keys")
+	if len(prefix) == 0 { // base64 ignores line ends
+		return errors.New("--prefix " + unsetVariable)
 	}
 	return k.deleteRange(cmd, keyrange.Prefix(prefix))
 }

@@ -71,7 +71,7 @@ func (c kvCluster) forms(t *testing.T) {
 	_, err = runWith("", "kv", "get", `a\x00b`)
 	require.EqualError(t, err, "there is no key 'a\\x00b'; `shoal ctl kv scan 'a\\x00b' --limit 5` shows the next ones")
 	_, err = runWith("", "kv", "put", "", "v")
-	require.ErrorContains(t, err, "an empty key")
+	require.ErrorContains(t, err, "KEY is empty")
 	_, err = runWith("", "kv", "put", strings.Repeat("k", 9000), "v")
 	require.ErrorContains(t, err, "max key size exceeded, size: 9000, limit: 8192 (storage.max-key-size)")
 }

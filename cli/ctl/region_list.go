@@ -66,6 +66,8 @@ func (f *forms) span(args []string, prefix bool) (keyrange.Range, error) {
 		return keyrange.Range{}, err
 	case prefix && len(keys) != 1:
 		return keyrange.Range{}, errors.New("--prefix needs START, and nothing else")
+	case prefix && len(keys[0]) == 0:
+		return keyrange.Range{}, errors.New("the prefix " + unsetVariable)
 	case prefix:
 		return keyrange.Prefix(keys[0]), nil
 	}
