@@ -212,6 +212,12 @@ func (o *options) context(cmd *cobra.Command) (context.Context, context.CancelFu
 	return ctx, func() { cancel(); stop() }
 }
 
+// isTerminal reports whether a person reads w, and not a program.
+func isTerminal(w io.Writer) bool {
+	file, ok := w.(*os.File)
+	return ok && term.IsTerminal(int(file.Fd()))
+}
+
 // print writes v as JSON, or as the table that render makes.
 func (o *options) print(w io.Writer, v any, render func(t table.Writer)) error {
 	if o.output == asJSON {

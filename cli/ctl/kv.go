@@ -50,6 +50,19 @@ func (f *forms) parse(words []string) ([][]byte, error) {
 	return parsed, nil
 }
 
+// checkValues refuses a backslash in values unless --read-as says what it means. In JSON or a Windows path
+// it stands for itself, and in a value that a command has printed it begins an escape. Either guess would
+// silently change the other kind of value.
+func checkValues(cmd *cobra.Command, words ...string) error {
+	for _, word := range words {
+		if strings.Contains(word, `\`) && !cmd.Flags().Changed("read-as") {
+			return errors.Errorf("the value '%s' has a backslash: add --read-as text to take it byte for byte, "+
+				`or --read-as escaped to read \n, \xNN and \\ as escapes`, form.Printable(form.Shorten(word)))
+		}
+	}
+	return nil
+}
+
 // parseFlag reads the value of a flag.
 func (f *forms) parseFlag(name, word string) ([]byte, error) {
 	b, err := f.in.Parse(word)
@@ -86,12 +99,15 @@ Keys and values are any bytes. In arguments and in answers they are written as
 
 --read-as chooses for arguments, --show-as for answers. What an answer shows can
 be pasted into the next command; in a shell it goes between single quotes, which
-escaped text never contains. A -- before it lets a word begin with a dash.`,
+escaped text never contains. A -- before it lets a word begin with a dash.
+
+A value is never changed by default: one with a backslash needs --read-as, and
+"kv get" gives a pipe or a file the value's own bytes.`,
 		Example: `  shoal ctl kv put hello world
   shoal ctl kv get hello
   shoal ctl kv scan --prefix he
   shoal ctl kv put alice 90 --keyspace shop # after "keyspace create shop"
-  shoal ctl kv put 'a\x00b' 'line\n'
+  shoal ctl kv put 'a\x00b' 'line\n' --read-as escaped
   shoal ctl kv get --read-as hex --show-as hex 610062`,
 		Args:              onlySubcommands,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -161,9 +177,12 @@ func (k *kv) otherKeys() string {
 func (k *kv) getCommand() *cobra.Command {
 	var raw bool
 	cmd := &cobra.Command{
-		Use:         "get KEY",
-		Short:       "Print the value of a key",
-		Long:        "Print the value of a key.\n\n" + lookupStatusHelp,
+		Use:   "get KEY",
+		Short: "Print the value of a key",
+		Long: `Print the value of a key, and a line end. A terminal gets the value as escaped text.
+A pipe or a file gets its own bytes, unless --show-as chooses a form.
+
+` + lookupStatusHelp,
 		Annotations: map[string]string{looksUp: "true"},
 		Example: `  shoal ctl kv get hello
   shoal ctl kv get hello --show-as hex
@@ -194,7 +213,10 @@ func (k *kv) getCommand() *cobra.Command {
 				}
 				return k.print(cmd.OutOrStdout(), p, nil)
 			}
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), k.out.Show(value))
+			if isTerminal(cmd.OutOrStdout()) || cmd.Flags().Changed("show-as") {
+				value = []byte(k.out.Show(value))
+			}
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s\n", value)
 			return err
 		},
 	}
@@ -229,7 +251,8 @@ func (k *kv) putCommand() *cobra.Command {
 		Use:   "put KEY VALUE",
 		Short: "Set the value of a key",
 		Long: `Set the value of a key. If VALUE is -, standard input is the value, byte for
-byte; a value that is one dash is written '\x2d'.
+byte; a value that is one dash is written '\x2d', with --read-as escaped. Any value
+with a backslash needs --read-as: text takes it byte for byte.
 
 With --ttl the key expires after that time, and a put without --ttl makes it permanent.
 Raw keys outside of keyspaces need stores with storage.enable-ttl for that.
@@ -237,7 +260,7 @@ Raw keys outside of keyspaces need stores with storage.enable-ttl for that.
 With --lease the key of a transaction is deleted when that lease ends. A command under
 "shoal ctl lock" finds the ID of its lease in SHOAL_LEASE.`,
 		Example: `  shoal ctl kv put hello world
-  shoal ctl kv put 'a\x00b' 'line\n'
+  shoal ctl kv put 'a\x00b' 'line\n' --read-as escaped
   shoal ctl kv put picture.png - < picture.png
   shoal ctl kv put session token --ttl 30m`,
 		Args:              cobra.ExactArgs(2),
@@ -245,6 +268,9 @@ With --lease the key of a transaction is deleted when that lease ends. A command
 		RunE: func(cmd *cobra.Command, args []string) error {
 			seconds, err := ttlSeconds(cmd, ttl)
 			if err != nil {
+				return err
+			}
+			if err := checkValues(cmd, args[1]); err != nil {
 				return err
 			}
 			words, value := args, []byte(nil)

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"fmt"
-	"io"
 	"strconv"
 	"strings"
 	"time"
@@ -124,6 +123,9 @@ func (k *kv) casCommand() *cobra.Command {
 			if absent != (len(args) == 2) {
 				return errors.New("name either the value OLD, or --absent")
 			}
+			if err := checkValues(cmd, args[1:]...); err != nil {
+				return err
+			}
 			words, err := k.parse(args)
 			if err != nil {
 				return err
@@ -208,7 +210,7 @@ A VERSION is the fencing token of "shoal ctl lock", or an ETag of the HTTP gatew
   printf 'if lock absent\nput lock ann\nput owner ann\n' | shoal ctl kv atomic`,
 		Args: cobra.NoArgs, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			r, err := k.readSteps(cmd.InOrStdin())
+			r, err := k.readSteps(cmd)
 			if err != nil {
 				return err
 			}
@@ -231,11 +233,14 @@ A VERSION is the fencing token of "shoal ctl lock", or an ETag of the HTTP gatew
 }
 
 // readSteps parses the input of `kv atomic`.
-func (k *kv) readSteps(in io.Reader) (*kvclient.Request, error) {
-	r, lines := new(kvclient.Request), bufio.NewScanner(files.Text(in))
+func (k *kv) readSteps(cmd *cobra.Command) (*kvclient.Request, error) {
+	r, lines := new(kvclient.Request), bufio.NewScanner(files.Text(cmd.InOrStdin()))
 	lines.Buffer(nil, 4*kvclient.MaxBytes) // an escaped byte has four characters
 	for n := 1; lines.Scan(); n++ {
 		words, err := shell.Split(lines.Text())
+		if err == nil && len(words) > 2 { // the second word is the key
+			err = checkValues(cmd, words[2:]...)
+		}
 		if err == nil && len(words) > 0 {
 			err = k.parseStep(r, words)
 		}

@@ -56,8 +56,9 @@ func TestKV(t *testing.T) {
 type kvCluster struct{ client *rawkv.Client }
 
 func (c kvCluster) forms(t *testing.T) {
-	require.Equal(t, "OK\n", ctl(t, "kv", "put", `a\x00b`, `it's\n`))
-	require.Equal(t, `it\x27s\n`+"\n", ctl(t, "kv", "get", `a\x00b`))
+	require.Equal(t, "OK\n", ctl(t, "kv", "put", `a\x00b`, `it's\n`, "--read-as", "escaped"))
+	require.Equal(t, "it's\n\n", ctl(t, "kv", "get", `a\x00b`))
+	require.Equal(t, `it\x27s\n`+"\n", ctl(t, "kv", "get", `a\x00b`, "--show-as", "escaped"))
 	require.Equal(t, "697427730A\n", ctl(t, "kv", "get", "--read-as", "hex", "--show-as", "hex", "610062"))
 	require.Equal(t, "it's\\x0a\n", ctl(t, "kv", "get", "--read-as", "base64", "--show-as", "text", "YQBi"))
 	require.JSONEq(t, `{"key":"a\u0000b","value":"it's\n","encoding":"text"}`,
@@ -77,11 +78,19 @@ func (c kvCluster) forms(t *testing.T) {
 }
 
 func (c kvCluster) rawValues(t *testing.T) {
+	const document = `{"name":"O'Brien","says":"a \"b\"","dir":"C:\\new"}`
+	for _, args := range [][]string{{"put", "raw", document}, {"cas", "raw", "--absent", document}, {"atomic"}} {
+		_, err := runWith(`put raw 'C:\new'`, append([]string{"kv"}, args...)...)
+		require.ErrorContains(t, err, "has a backslash: add --read-as text", args[0])
+	}
+	ctl(t, "kv", "put", "raw", document, "--read-as", "text")
+	require.Equal(t, document+"\n", ctl(t, "kv", "get", "raw"))
+
 	value := "\x00\xff\r\n"
 	_, err := runWith(value, "kv", "put", "raw", "-")
 	require.NoError(t, err)
 	require.Equal(t, value, ctl(t, "kv", "get", "raw", "--raw"))
-	require.Equal(t, "OK\n", ctl(t, "kv", "put", "raw", `\x2d`))
+	require.Equal(t, "OK\n", ctl(t, "kv", "put", "raw", `\x2d`, "--read-as", "escaped"))
 	require.Equal(t, "-\n", ctl(t, "kv", "get", "raw"))
 	require.Equal(t, "OK\n", ctl(t, "kv", "put", "empty", ""))
 	require.Equal(t, "\n", ctl(t, "kv", "get", "empty"))
@@ -194,7 +203,7 @@ func (c kvCluster) exportIsWholeOrNothing(t *testing.T) {
 	name := filepath.Join(dir, "rows.csv")
 	require.NoError(t, os.WriteFile(name, []byte("what was there"), 0o640))
 	ctl(t, "kv", "put", "whole/a", "text")
-	ctl(t, "kv", "put", "whole/b", `\xff`)
+	ctl(t, "kv", "put", "whole/b", `\xff`, "--read-as", "escaped")
 	_, err := runWith("", "kv", "export", name, "--prefix", "whole/", "--encoding", "text")
 	require.ErrorContains(t, err, name+" is as it was: stopped after 1 row, at key 'whole/b'")
 	require.ErrorContains(t, err, "not UTF-8")
@@ -302,9 +311,9 @@ func (c kvCluster) noTransactions(t *testing.T) {
 func (c kvCluster) shell(t *testing.T) {
 	script := `# what a script can say
 kv put 'shell/a b' "it's"   # quotes
-shoal ctl kv put shell/\x00 -o json v\\
+shoal ctl kv put shell/\x00 -o json v\\ --read-as escaped
 kv scan --prefix shell/
-kv get shell/\x00 -o table
+kv get shell/\x00 -o table --show-as escaped
 `
 	out, err := runWith(script, "shell", "-o", "json")
 	require.NoError(t, err)

@@ -4,13 +4,11 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"time"
 
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/wait"
@@ -114,8 +112,7 @@ func (t *top) begin(ctx context.Context, m *usageMeasurement) error {
 
 // measure shows the usage of one interval, or on a terminal that of each until the user ends the command.
 func (t *top) measure(ctx context.Context, m *usageMeasurement, out io.Writer) error {
-	file, isFile := out.(*os.File)
-	if isFile && term.IsTerminal(int(file.Fd())) && !t.once && t.output == asTable {
+	if isTerminal(out) && !t.once && t.output == asTable {
 		return t.watch(ctx, m, out)
 	}
 	if !wait.Sleep(ctx, t.interval) {

@@ -54,8 +54,8 @@ func (c txnCluster) locked(t *testing.T) {
 
 func (c txnCluster) kv(t *testing.T) {
 	key, value := `\x00a\xff\\b c`, `it\x27s\n`
-	require.Equal(t, "OK\n", ctl(t, "kv", "put", key, value))
-	require.Equal(t, value+"\n", ctl(t, "kv", "get", key))
+	require.Equal(t, "OK\n", ctl(t, "kv", "put", key, value, "--read-as", "escaped"))
+	require.Equal(t, value+"\n", ctl(t, "kv", "get", key, "--show-as", "escaped"))
 	entry, err := c.begin(t).Get(t.Context(), []byte("\x00a\xff\\b c"))
 	require.NoError(t, err)
 	require.Equal(t, "it's\n", string(entry.Value))
