@@ -91,6 +91,8 @@ func TestCommandsFindTheKeysOfAKeyspace(t *testing.T) {
 	ctl(t, "kv", "put", "raw", "1", "--keyspace", "bank", "--txn=false")
 	require.Equal(t, "2\n", ctl(t, "kv", "get", "report", "--keyspace", "bank"), "the recorded choice decides")
 
+	require.Contains(t, errorOf(t, "kv export - --format csv"), "whose keys the file would lack")
+	require.Empty(t, ctl(t, "kv", "export", "-", "--format", "ndjson", "--outside-keyspaces"))
 	require.Contains(t, ctl(t, "kv", "export", "-", "--format", "csv", "--keyspace", "shop"), "report,1")
 	ctl(t, "kv", "put", "raw", "1", "--keyspace", "shop", "--txn=false")
 	for _, line := range []string{"kv del --all", "kv count", "watch", "placement replicas a b 1"} {

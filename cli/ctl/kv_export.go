@@ -24,7 +24,7 @@ type export struct {
 	start, end, prefix string // as given on the command line
 	encoding           form.Form
 	format             rowfile.Format
-	quiet              bool
+	quiet, outside     bool
 	stated             string // the value of --kind
 }
 
@@ -41,6 +41,10 @@ output. The file says in which form its keys and values are (--encoding), so
 that "kv import" reads back exactly the bytes that there were. A file is written
 under another name and renamed when it is complete: FILE is the old one or a
 whole new one.
+
+A file has the keys of one keyspace, or those outside of keyspaces. So in a cluster
+with keyspaces, the command needs --keyspace, a range, or --outside-keyspaces.
+"shoal ctl backup" saves a whole cluster.
 
 A spreadsheet runs a cell that begins with =, +, - or @ as a formula. In the form
 escaped such a beginning is written as \x3d and the like, unless the cell is a
@@ -66,6 +70,7 @@ are permanent after an import.`,
 	f.Var(&e.format, "format", "what FILE is: csv or ndjson; by its name if not given")
 	f.Var(&e.encoding, "encoding", "how keys and values are written in the file: escaped, hex, base64 or text")
 	f.StringVar(&e.stated, "kind", "", "`kind` of data, raw or txn, for a cluster that cannot be asked for it: one of TiKV")
+	f.BoolVar(&e.outside, "outside-keyspaces", false, "in a cluster with keyspaces: export the keys that belong to none")
 	f.BoolVar(&e.quiet, "quiet", false, "show no progress")
 	return cmd
 }
@@ -80,6 +85,9 @@ func (e *export) run(cmd *cobra.Command, name string) error {
 		return err
 	}
 	if err := e.stateKind(); err != nil {
+		return err
+	}
+	if err := e.checkWhole(cmd, r); err != nil {
 		return err
 	}
 	ctx, stop := e.interruptible(cmd)
@@ -109,6 +117,24 @@ func (e *export) run(cmd *cobra.Command, name string) error {
 		return e.print(cmd.OutOrStdout(), p.outcome(), nil)
 	}
 	return nil
+}
+
+// checkWhole refuses an export that looks like one of the whole cluster, and would lack all keyspaces.
+func (e *export) checkWhole(cmd *cobra.Command, r keyrange.Range) error {
+	if e.keyspace != "" && e.outside {
+		return errors.New("--outside-keyspaces contradicts --keyspace")
+	}
+	if e.keyspace != "" || e.outside || len(r.Start)+len(r.End) > 0 {
+		return nil
+	}
+	ctx, cancel := e.context(cmd)
+	defer cancel()
+	data, err := e.heldData(ctx)
+	if data == registration.KeyspaceData {
+		return errors.New("the cluster has keyspaces, whose keys the file would lack: export each with --keyspace, " +
+			"and the other keys with --outside-keyspaces; " + e.ctl("backup") + " saves them all")
+	}
+	return e.explain(ctx, err)
 }
 
 // stateKind applies --kind.

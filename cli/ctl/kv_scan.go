@@ -2,12 +2,19 @@ package ctl
 
 import (
 	"context"
+	"math"
 
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+)
+
+const (
+	keysOnTerminal = 100
+	// largestScan limits the keys and values of a scan without --limit, which keeps them all in memory.
+	largestScan = 64 << 20
 )
 
 // scan holds the flags of `kv scan`.
@@ -28,7 +35,11 @@ func (k *kv) scanCommand() *cobra.Command {
 them, from the first and up to the last key.
 
 With --reverse the order is from the greatest key below START down to --end
-(included), or from the last key with --prefix down to the first.`,
+(included), or from the last key with --prefix down to the first.
+
+A table on a terminal ends after 100 keys, unless --limit is given. A pipe, a file and
+-o json get all keys of the range, or the command fails. "kv export" is for ranges of
+more than 64 MiB.`,
 		Example: `  shoal ctl kv scan
   shoal ctl kv scan --prefix he -o json
   shoal ctl kv scan a --end m --limit 1000 --keys-only
@@ -40,13 +51,19 @@ With --reverse the order is from the greatest key below START down to --end
 	f := cmd.Flags()
 	f.StringVar(&s.end, "end", "", "`key` to stop before (with --reverse: to stop at)")
 	f.StringVar(&s.prefix, "prefix", "", "list the keys that begin with this `key`")
-	f.IntVar(&s.limit, "limit", 100, "at most this `number` of keys")
+	f.IntVar(&s.limit, "limit", 0, "at most this `number` of keys (default: all, or 100 in a table on a terminal)")
 	f.BoolVar(&s.reverse, "reverse", false, "go down from before START")
 	f.BoolVar(&s.keysOnly, "keys-only", false, "leave the values out")
 	return cmd
 }
 
 func (s *scan) run(cmd *cobra.Command, args []string) error {
+	limited := cmd.Flags().Changed("limit")
+	if !limited {
+		if s.limit = math.MaxInt; s.output == asTable && isTerminal(cmd.OutOrStdout()) {
+			s.limit = keysOnTerminal
+		}
+	}
 	r, err := s.keyRange(args)
 	if err != nil {
 		return err
@@ -55,12 +72,16 @@ func (s *scan) run(cmd *cobra.Command, args []string) error {
 	more := false
 	err = s.do(cmd, nil, func(ctx context.Context, data records, _ [][]byte) error {
 		p := pages{records: data, Range: r, reverse: s.reverse, keysOnly: s.keysOnly}
-		for !p.done && len(keys) < s.limit {
+		for size := 0; !p.done && len(keys) < s.limit; {
 			k, v, err := p.next(ctx, s.limit-len(keys))
 			if err != nil {
 				return err
 			}
 			keys, values = append(keys, k...), append(values, v...)
+			if size += bytesOf(k, v); size > largestScan && !limited {
+				return errors.Errorf("the range has more than %s: narrow it, give --limit, or use %s",
+					bytesSize(largestScan), s.ctl("kv export"))
+			}
 		}
 		more = !p.done
 		return nil
@@ -74,7 +95,7 @@ func (s *scan) run(cmd *cobra.Command, args []string) error {
 	if err := s.printPairs(cmd.OutOrStdout(), keys, values); err != nil {
 		return err
 	}
-	if more && !cmd.Flags().Changed("limit") {
+	if more && !limited {
 		cmd.PrintErrf("the first %s; --limit shows more\n", form.Count(s.limit, "key"))
 	}
 	return nil

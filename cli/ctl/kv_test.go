@@ -126,7 +126,7 @@ func (c kvCluster) scan(t *testing.T) {
 		require.Equal(t, string(keys[i]), p.Key)
 		require.Nil(t, p.Value)
 	}
-	require.Len(t, scanned("--prefix", "scan/"), 100)
+	require.Len(t, scanned("--prefix", "scan/"), 2500)
 	require.Len(t, scanned("--prefix", "scan/", "--limit", "2000"), 2000)
 	back := scanned("scan/00010", "--end", "scan/00008", "--reverse")
 	require.Len(t, back, 2)

@@ -54,11 +54,14 @@ func (p *pages) next(ctx context.Context, limit int) (keys, values [][]byte, err
 
 // learn sets the number of rows of the next page.
 func (p *pages) learn(keys, values [][]byte) {
-	size := 0
+	if size := bytesOf(keys, values); size > 0 {
+		p.rows = min(max(1, len(keys)*pageBytes/size), 2*p.rows, longestPage)
+	}
+}
+
+func bytesOf(keys, values [][]byte) (size int) {
 	for i := range keys {
 		size += len(keys[i]) + len(values[i])
 	}
-	if size > 0 {
-		p.rows = min(max(1, len(keys)*pageBytes/size), 2*p.rows, longestPage)
-	}
+	return size
 }

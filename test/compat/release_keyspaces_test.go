@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -136,7 +137,11 @@ func (c *cluster) useKeyspaces() {
 
 // export lists the keys that flags of `shoal ctl kv` select.
 func (c *cluster) export(flags ...string) string {
-	out, err := c.ctl(c.Scheduler.Bin, append([]string{"kv", "export", "-", "--format", "ndjson"}, flags...)...)
+	args := []string{"kv", "export", "-", "--format", "ndjson"}
+	if slices.Contains(flags, "--txn") && !slices.Contains(flags, "--keyspace") {
+		args = append(args, "--start", `\x00`) // beside keyspaces, an export needs a range; all releases have this flag
+	}
+	out, err := c.ctl(c.Scheduler.Bin, append(args, flags...)...)
 	require.NoError(c.t, err)
 	return listRows(c.t, out)
 }
