@@ -202,6 +202,8 @@ func replicaRows(t table.Writer, region api.Region, list []replica) {
 	t.SetCaption("%s", strings.Join(notes, "\n"))
 }
 
+const allEqual = "equal"
+
 // comparison is the result of comparing one region's replicas.
 type comparison struct {
 	RegionID uint64    `json:"region_id"`
@@ -209,6 +211,8 @@ type comparison struct {
 	Verdict  string    `json:"verdict"`
 	Odd      []uint64  `json:"odd_stores,omitempty"`
 	Replicas []replica `json:"replicas,omitempty"`
+	// sound is set if all replicas have answered, and are equal or were rebuilt.
+	sound bool
 }
 
 func consistencyCommand(opts *options) *cobra.Command {
@@ -223,13 +227,13 @@ Every replica hashes what it holds at the same place of the region's log. With
 and its data is replaced by that of the others. A replica that was copied from another
 one since they last agreed does not count towards that majority.
 
---timeout applies to each region. The exit code is 0 even if replicas differ or a
-store does not answer. After Ctrl-C, the command prints the verdicts so far, and fails.
-A script must check the exit code, and that each verdict in -o json is "equal".
+--timeout applies to each region. The command fails unless all replicas have answered,
+and are equal or were rebuilt. After Ctrl-C, it prints the verdicts so far, and fails.
 
 Stores compare all replicas by themselves once a day, and rebuild one that is
 not like the majority. --history shows the replicas that differed, between which
-keys, and what became of them, since each store's start.`,
+keys, and what became of them, since each store's start. It fails if a store does not
+answer, or a replica still differs.`,
 		Example: `  shoal ctl consistency-check 2
   shoal ctl consistency-check --all
   shoal ctl consistency-check 2 --repair
@@ -293,6 +297,10 @@ func (o *options) checkConsistency(cmd *cobra.Command, args []string, repair boo
 	if ctx.Err() != nil {
 		return errors.Errorf("interrupted after %d of %s", len(found), form.Count(len(check.regions), "region"))
 	}
+	if bad := slices.DeleteFunc(found, func(c comparison) bool { return c.sound }); len(bad) > 0 {
+		return errors.Errorf("the replicas of %s are not known to be equal; region %d: %s",
+			form.Count(len(bad), "region"), bad[0].RegionID, bad[0].Verdict)
+	}
 	return nil
 }
 
@@ -353,7 +361,9 @@ func (k *consistencyCheck) checkRegion(ctx context.Context, r api.Region) compar
 	}
 	c := k.servers.compare(ctx, r)
 	if k.repair && len(c.Odd) > 0 {
-		c.Verdict = k.servers.repair(ctx, r, c)
+		complete := c.judge()
+		c.Verdict, c.sound = k.servers.repair(ctx, r, c)
+		c.sound = c.sound && complete
 	}
 	return c
 }
@@ -419,6 +429,7 @@ func (s statusServers) compare(ctx context.Context, r api.Region) comparison {
 		}
 		c.Replicas = list
 		if c.judge() || ctx.Err() != nil {
+			c.sound = c.Verdict == allEqual
 			return c
 		}
 		wait.Sleep(ctx, lookAgain)
@@ -458,7 +469,7 @@ func (c *comparison) judge() bool {
 	case !agreed:
 		c.Verdict = "they differ, and there is no majority"
 	default:
-		c.Verdict = "equal"
+		c.Verdict = allEqual
 	}
 	return complete
 }
@@ -468,19 +479,19 @@ func numbers(list []uint64) string {
 }
 
 // repair rebuilds the replicas that differ from the majority, and waits until they have the majority's data.
-func (s statusServers) repair(ctx context.Context, r api.Region, c comparison) string {
+func (s statusServers) repair(ctx context.Context, r api.Region, c comparison) (verdict string, rebuilt bool) {
 	for _, store := range c.Odd {
 		if err := s.call(ctx, http.MethodPost, store, fmt.Sprintf("/region/%d/rebuild", r.ID), nil); err != nil {
-			return fmt.Sprintf("%s; not rebuilt: %s", c.Verdict, err)
+			return fmt.Sprintf("%s; not rebuilt: %s", c.Verdict, err), false
 		}
 	}
 	for {
 		if s.mended(ctx, r, c.Odd) {
 			_, _ = s.begin(ctx, r) // the other replicas then know that they are like the leader's
-			return c.Verdict + "; rebuilt"
+			return c.Verdict + "; rebuilt", true
 		}
 		if !wait.Sleep(ctx, lookAgain) {
-			return c.Verdict + "; being rebuilt"
+			return c.Verdict + "; being rebuilt", false
 		}
 	}
 }

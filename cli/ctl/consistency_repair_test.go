@@ -59,7 +59,9 @@ func TestAnOddReplicaIsFoundAndRepaired(t *testing.T) {
 	id := fmt.Sprint(at.region().ID)
 	ctl := func(args ...string) string {
 		out, err := run(t, append([]string{"--pd", c.PD(), "--timeout", "20s"}, args...)...)
-		require.NoError(t, err)
+		if args[0] != "consistency-check" || strings.Contains(out, "; rebuilt") { // a check fails while a replica differs
+			require.NoError(t, err)
+		}
 		return out
 	}
 	require.Eventually(t, func() bool { return strings.Contains(ctl("consistency-check", "--all"), "equal") }, time.Minute,
@@ -115,7 +117,8 @@ func TestAnOddReplicaIsFoundAndRepaired(t *testing.T) {
 	var healed difference
 	require.Eventually(t, func() bool {
 		var list []difference
-		require.NoError(t, json.Unmarshal([]byte(ctl("consistency-check", "--history", "-o", "json")), &list))
+		out := strings.NewReader(ctl("consistency-check", "--history", "-o", "json"))
+		require.NoError(t, json.NewDecoder(out).Decode(&list))
 		i := slices.IndexFunc(list, func(d difference) bool { return d.StoreID == self && d.Outcome == consistency.Rebuilt })
 		if i >= 0 {
 			healed = list[i]

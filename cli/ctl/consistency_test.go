@@ -161,3 +161,48 @@ func TestACopyMakesNoReplicaOdd(t *testing.T) {
 	require.Equal(t, "odd: store 3", verdict(true, "a", "a", "b"))
 	require.Equal(t, "equal", verdict(true, "a", "a", "a"))
 }
+
+func TestACheckFailsUnlessAllReplicasAreEqual(t *testing.T) {
+	const peers = `[{"id":11,"store_id":1},{"id":12,"store_id":2}]`
+	store := func(hash, history string) string {
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			switch {
+			case hash == "":
+				http.Error(w, "down", http.StatusServiceUnavailable)
+			case strings.HasPrefix(r.URL.Path, "/region/7"):
+				_, _ = fmt.Fprintf(w, `{"peer":{"consistency":{"asked":1,"index":1,"hash":%q}}}`, hash)
+			default:
+				_, _ = io.WriteString(w, history)
+			}
+		}))
+		t.Cleanup(s.Close)
+		return s.Listener.Addr().String()
+	}
+	for _, c := range []struct{ hash, outcome, check, history string }{
+		{"ab", "rebuilt", "", ""},
+		{"cd", "no majority", "region 7: they differ", "still differs: no majority"},
+		{"", "", "region 7: not all replicas have answered", "the history is incomplete: store 2"},
+	} {
+		first, second := store("ab", "[]"), store(c.hash, fmt.Sprintf(`[{"outcome":%q}]`, c.outcome))
+		pd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			switch r.URL.Path {
+			case "/pd/api/v1/stores":
+				_, _ = fmt.Fprintf(w, `{"stores":[{"store":{"id":1,"status_address":%q}},{"store":{"id":2,"status_address":%q}}]}`,
+					first, second)
+			case "/pd/api/v1/regions":
+				_, _ = io.WriteString(w, `{"regions":[{"id":7,"peers":`+peers+`,"leader":{"id":11,"store_id":1}}]}`)
+			default:
+				http.NotFound(w, r)
+			}
+		}))
+		t.Cleanup(pd.Close)
+		for flag, want := range map[string]string{"--all": c.check, "--history": c.history} {
+			_, err := runWith("", "--pd", pd.URL, "--timeout", "1s", "consistency-check", flag)
+			if want == "" {
+				require.NoError(t, err)
+			} else {
+				require.ErrorContains(t, err, want)
+			}
+		}
+	}
+}

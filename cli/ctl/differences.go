@@ -3,8 +3,8 @@ package ctl
 import (
 	"cmp"
 	"context"
+	stderrors "errors"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"slices"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
@@ -43,9 +44,12 @@ func (o *options) showDifferences(ctx context.Context, cmd *cobra.Command, pd *p
 	if err != nil {
 		return err
 	}
-	list := servers.differences(ctx, cmd.ErrOrStderr())
+	list, silent := servers.differences(ctx)
 	list = slices.DeleteFunc(list, func(d difference) bool { return region != 0 && d.RegionID != region })
 	if o.output == asTable && len(list) == 0 {
+		if silent != nil {
+			return silent
+		}
 		_, err := fmt.Fprintln(cmd.OutOrStdout(), "no replica has differed from others since the start of its store")
 		return err
 	}
@@ -53,12 +57,23 @@ func (o *options) showDifferences(ctx context.Context, cmd *cobra.Command, pd *p
 	if err != nil {
 		return err
 	}
-	return o.print(cmd.OutOrStdout(), list, func(t table.Writer) { differenceRows(t, f, list, pd.Now()) })
+	err = o.print(cmd.OutOrStdout(), list, func(t table.Writer) { differenceRows(t, f, list, pd.Now()) })
+	if at := slices.IndexFunc(list, difference.remains); at >= 0 && err == nil {
+		err = errors.Errorf("the replica of region %d on store %d still differs: %s", list[at].RegionID, list[at].StoreID,
+			list[at].Outcome)
+	}
+	return cmp.Or(err, silent)
 }
 
-// differences asks all stores, and returns the differences in the order in which they were found. Stores that
-// do not answer are named on progress.
-func (s statusServers) differences(ctx context.Context, progress io.Writer) []difference {
+// remains reports whether the replica still has the data that differed.
+func (d difference) remains() bool {
+	ended := []consistency.Outcome{consistency.Rebuilt, consistency.Overwritten, consistency.Equal, consistency.Removed}
+	return !slices.Contains(ended, d.Outcome)
+}
+
+// differences asks all stores, and returns the differences in the order in which they were found. The error
+// names the stores that have not answered.
+func (s statusServers) differences(ctx context.Context) ([]difference, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerOfStore)
 	defer cancel()
 	ids := slices.Sorted(maps.Keys(s.addresses))
@@ -70,9 +85,6 @@ func (s statusServers) differences(ctx context.Context, progress io.Writer) []di
 	asking.Wait()
 	list := []difference{}
 	for i := range ids {
-		if failed[i] != nil {
-			fmt.Fprintf(progress, "not included: %s\n", failed[i])
-		}
 		for _, d := range found[i] {
 			one := difference{
 				RegionID: d.RegionID, StoreID: d.StoreID, PeerID: d.PeerID, Found: d.Found, Changed: d.Changed, Outcome: d.Outcome,
@@ -87,7 +99,7 @@ func (s statusServers) differences(ctx context.Context, progress io.Writer) []di
 	slices.SortStableFunc(list, func(a, b difference) int {
 		return cmp.Or(a.Found.Compare(b.Found), cmp.Compare(a.StoreID, b.StoreID))
 	})
-	return list
+	return list, errors.Annotate(stderrors.Join(failed...), "the history is incomplete")
 }
 
 // withoutVersion returns the boundary at a stored key, which may have a timestamp at its end.
