@@ -13,10 +13,10 @@ import (
 )
 
 // A key that begins with r or x is an ordinary key until the cluster has keyspaces, and belongs to one of
-// them afterwards. The first keyspace may be created during a watch. So a watcher with Options.OwnKeys asks
-// the scheduler before its first batch, and again after it has received a key that a new keyspace could have.
+// them afterwards. The first keyspace may be created during a watch. So a watcher without a keyspace asks the
+// scheduler before its first batch, and again after it has received a key that a new keyspace could have.
 
-// ownKeys is the state of a watcher with Options.OwnKeys and without a keyspace.
+// ownKeys is the state of a watcher that follows the keys outside of keyspaces.
 type ownKeys struct {
 	// keyspaces is set once the cluster is known to have keyspaces.
 	keyspaces atomic.Bool

@@ -105,7 +105,7 @@ func (s *scan) nextPage(ctx context.Context, prefix int) (changes []Change, err 
 // checkSpace returns an error if the watcher follows the transactions of keyspaces without naming one. A scan
 // would omit their keys.
 func (s *scan) checkSpace(ctx context.Context) error {
-	if s.options.Keyspace != "" || s.options.OwnKeys || !keyspace.Overlaps(s.next, s.end) {
+	if s.options.Keyspace != "" || !s.options.AllKeyspaces || !keyspace.Overlaps(s.next, s.end) {
 		return nil
 	}
 	_, err := s.pd.KeyspaceID(ctx, "DEFAULT")

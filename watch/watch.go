@@ -36,15 +36,18 @@ import (
 	pdgrpc "github.com/shoal-kv/shoal/scheduler/client"
 )
 
-// Options select the changes. The zero value selects all changes from now on.
+// Options select the changes. The zero value selects all changes outside of keyspaces from now on.
 type Options struct {
 	// Prefix selects the keys that begin with it.
 	Prefix []byte
 	// Keyspace selects the raw keys of the keyspace with this name, such as DEFAULT, or with Txn the keys of
 	// its transactions. All keys and ranges are then those that the keyspace's clients use. Without Keyspace,
 	// the watcher follows all raw keys or all transactions, depending on what the cluster holds. In a cluster
-	// with keyspaces, those are the transactions, and their keys begin with the prefixes of their keyspaces.
+	// with keyspaces, those are the transactions that belong to no keyspace.
 	Keyspace string
+	// AllKeyspaces adds the transactions of all keyspaces to a watcher without Keyspace. Their keys begin with
+	// the prefixes of their keyspaces. Follow refuses it in a cluster with keyspaces.
+	AllKeyspaces bool
 	// Txn selects transactions. Then a cluster of raw keys is an error.
 	Txn bool
 	// From selects the changes above this timestamp. 0 means now. Raw keys have only present values.
@@ -54,9 +57,8 @@ type Options struct {
 	// Reserved adds the keys of transactions that begin with \xff\xffshoal/, in which the cluster stores leases,
 	// TTLs and the HTTP gateway's receipts. A Prefix that begins with these bytes also selects them.
 	Reserved bool
-	// OwnKeys selects only the keys of transactions that a scan with the same Keyspace returns. Without
-	// Keyspace, it omits the changes and gaps of all keyspaces. It also omits the reserved keys, whatever Prefix
-	// and Reserved select.
+	// OwnKeys omits these reserved keys, whatever Prefix and Reserved select. It is for a Prefix that comes from
+	// the program's users.
 	OwnKeys bool
 	// Sorted holds the changes of transactions back until Resolved has reached them. Each batch then has whole
 	// transactions, in the order of their commits.
@@ -289,7 +291,7 @@ var errFromRaw = errors.NewNoStackError("changes of the past exist only for tran
 // Next waits until there are changes, or Resolved has increased. Only one goroutine may call it. After an
 // error that is not from ctx, every later call returns the same error.
 func (w *Watcher) Next(ctx context.Context) (Batch, error) {
-	if w.options.OwnKeys && w.options.Keyspace == "" {
+	if w.options.Keyspace == "" && !w.options.AllKeyspaces {
 		return w.nextOwn(ctx)
 	}
 	return w.next(ctx)

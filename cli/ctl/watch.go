@@ -23,6 +23,7 @@ type watching struct {
 	forms
 	from, until momentFlag
 	old, sorted bool
+	all         bool
 	chosen      keySet // --txn
 	txn         bool   // the keys are known to be those of transactions
 	memory      size
@@ -39,8 +40,9 @@ appear first, and again after an interruption, because there are no old ones;
 --from, --until, --old and --sorted are for transactions.
 
 In a cluster with keyspaces, --keyspace chooses one, and --txn its transactions or
-raw keys, as in "shoal ctl kv". Without --keyspace, the changes of all transactions appear,
-and their keys begin with the prefixes of their keyspaces.
+raw keys, as in "shoal ctl kv". Without --keyspace, the keys are those that belong to
+no keyspace. --all-keyspaces adds the transactions of all keyspaces, whose keys then
+begin with the prefixes of their keyspaces.
 
 Without --from, the changes from now on appear. --from and --until take a time
 as the command prints it, a timestamp, or how long ago, such as 10m.
@@ -75,6 +77,8 @@ it in "gaps".`,
 	f.BoolVar(&w.sorted, "sorted", false, "print the changes of all keys in the order of their commits")
 	f.Var(&w.memory, "memory", "limit for the changes that are kept until they are resolved, as with --sorted")
 	f.StringVar(&w.keyspace, "keyspace", "", "the `keyspace` of the keys, such as DEFAULT")
+	f.BoolVar(&w.all, "all-keyspaces", false, "print the transactions of all keyspaces, too")
+	cmd.MarkFlagsMutuallyExclusive("keyspace", "all-keyspaces")
 	w.chosen.addFlag(f, txnFlagHelp)
 	return cmd
 }
@@ -94,7 +98,7 @@ func (w *watching) run(cmd *cobra.Command, args []string) error {
 	defer stop()
 	o := watch.Options{
 		Keyspace: w.keyspace, Txn: w.txn || w.old || w.sorted, Old: w.old, Sorted: w.sorted, Memory: int(w.memory),
-		Warn: func(text string) { cmd.PrintErrln("warning: " + text) },
+		AllKeyspaces: w.all, Warn: func(text string) { cmd.PrintErrln("warning: " + text) },
 	}
 	o.TLS.CA, o.TLS.Cert, o.TLS.Key = w.files.CA, w.files.Cert, w.files.Key
 	if len(prefix) > 0 {
@@ -139,12 +143,12 @@ func (p *changePrinter) end(cmd *cobra.Command, err error) error {
 
 // chooseKeys sets w.txn. Outside of keyspaces, the watcher itself follows whichever keys the cluster holds.
 func (w *watching) chooseKeys(cmd *cobra.Command) (err error) {
-	if w.txn = w.chosen == txnKeys; w.keyspace == "" {
+	if w.txn = w.chosen == txnKeys; w.keyspace == "" && w.chosen != rawKeys {
 		return nil
 	}
 	ctx, cancel := w.context(cmd)
 	defer cancel()
-	w.txn, err = w.keyspaceUsesTxn(ctx, w.keyspace, w.chosen)
+	w.txn, err = w.usesTxn(ctx, w.keyspace, w.chosen)
 	return w.explain(ctx, err)
 }
 

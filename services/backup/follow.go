@@ -154,7 +154,7 @@ func (f *following) open(ctx context.Context) (err error) {
 	o := watch.Options{
 		Keyspace: m.Keyspace, Txn: true, From: f.log.End, Hold: f.Hold, ManualAck: true, Reserved: true,
 		Warn: func(text string) { f.Warn(withoutKeys(text)) }, Memory: logMemory(config.MachineShare(), 1+f.others),
-		ID: strings.TrimPrefix(m.LogBarrier(), "watch-"),
+		ID: strings.TrimPrefix(m.LogBarrier(), "watch-"), AllKeyspaces: true,
 	}
 	files := f.conn.Options().Files
 	o.ClusterID, o.TLS.CA, o.TLS.Cert, o.TLS.Key = f.id, files.CA, files.Cert, files.Key

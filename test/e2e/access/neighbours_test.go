@@ -56,7 +56,7 @@ func TestANeighbourOfAKeyspace(t *testing.T) {
 		require.Contains(t, strings.Join(strings.Fields(strings.ReplaceAll(out, "│", "")), " "), want)
 	}
 
-	w, err := c.watch(ctx, watch.Options{})
+	w, err := c.watch(ctx, watch.Options{AllKeyspaces: true})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, w.Close()) }()
 	run("kv put customer0 5 --keyspace bank --txn", "kv put a 6", "kv put t 7", "kv put z 8")

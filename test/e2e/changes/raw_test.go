@@ -127,7 +127,10 @@ func TestRawChangesOfAKeyspace(t *testing.T) {
 	defer func() { require.NoError(t, txn.Close()) }()
 
 	began := c.now()
-	everything := c.watch(watch.Options{From: began}) // has feeds of transactions in the regions of raw keys
+	outside := c.watch(watch.Options{From: began})
+	defer func() { require.NoError(t, outside.Close()) }()
+	// This watcher has feeds of transactions in the regions of raw keys.
+	everything := c.watch(watch.Options{From: began, AllKeyspaces: true})
 	defer func() { require.NoError(t, everything.Close()) }()
 	w := c.watch(watch.Options{Prefix: []byte("raw"), Keyspace: "shop"})
 	defer func() { require.NoError(t, w.Close()) }()
@@ -146,6 +149,7 @@ func TestRawChangesOfAKeyspace(t *testing.T) {
 	require.Equal(t, []string{"raw1=" + long}, c.changesTo(own, c.now()))
 	prefix := string(keyspace.Prefix(keyspace.Txn, 1))
 	require.ElementsMatch(t, []string{prefix + "raw1=" + long, prefix + "other=" + long}, c.changesTo(everything, c.now()))
+	require.Empty(t, c.changesTo(outside, c.now()))
 
 	_, err = watch.Open(c.ctx, []string{c.PD()}, watch.Options{Keyspace: "none"})
 	var refused *watch.RefusedError
