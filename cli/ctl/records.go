@@ -5,6 +5,7 @@ import (
 
 	"github.com/tikv/client-go/v2/rawkv"
 
+	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 
@@ -24,7 +25,8 @@ type records interface {
 	ttl(ctx context.Context, key []byte) (*uint64, error)
 }
 
-// rawRecords accesses raw keys. Its requests are independent of each other.
+// rawRecords accesses raw keys. Its requests are independent of each other. It never repeats a write that may
+// have arrived.
 type rawRecords struct{ *rawkv.Client }
 
 func (r rawRecords) get(ctx context.Context, key []byte) ([]byte, error) { return r.Get(ctx, key) }
@@ -41,17 +43,19 @@ func (r rawRecords) page(ctx context.Context, of *pages, rows int) (keys, values
 }
 
 func (r rawRecords) put(ctx context.Context, key, value []byte, ttl uint64) error {
-	return r.PutWithTTL(ctx, key, value, ttl)
+	return rawclient.Once(ctx, func(ctx context.Context) error { return r.PutWithTTL(ctx, key, value, ttl) })
 }
 
 func (r rawRecords) putAll(ctx context.Context, keys, values [][]byte) error {
-	return r.BatchPut(ctx, keys, values)
+	return rawclient.Once(ctx, func(ctx context.Context) error { return r.BatchPut(ctx, keys, values) })
 }
 
-func (r rawRecords) del(ctx context.Context, keys [][]byte) error { return r.BatchDelete(ctx, keys) }
+func (r rawRecords) del(ctx context.Context, keys [][]byte) error {
+	return rawclient.Once(ctx, func(ctx context.Context) error { return r.BatchDelete(ctx, keys) })
+}
 
 func (r rawRecords) delRange(ctx context.Context, of keyrange.Range) error {
-	return r.DeleteRange(ctx, of.Start, of.End)
+	return rawclient.Once(ctx, func(ctx context.Context) error { return r.DeleteRange(ctx, of.Start, of.End) })
 }
 
 func (r rawRecords) ttl(ctx context.Context, key []byte) (*uint64, error) {

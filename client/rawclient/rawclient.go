@@ -20,6 +20,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/shoal-kv/shoal/client"
@@ -127,7 +128,9 @@ func intercept(ctx context.Context, method string, req, reply any, conn *grpc.Cl
 		return status.FromContextError(err).Err()
 	}
 	_, err := interceptor.Wrap(func(string, *tikvrpc.Request) (*tikvrpc.Response, error) {
-		err := invoke(ctx, method, req, reply, conn, opts...)
+		var reached peer.Peer // gRPC sets it only if the request had a connection
+		err := invoke(ctx, method, req, reply, conn, append(opts, grpc.Peer(&reached))...)
+		stopInDoubt(ctx, reached.Addr != nil, reply, err)
 		return &tikvrpc.Response{Resp: reply}, err
 	})(conn.Target(), tikvrpc.NewRequest(Request, req, kvrpcpb.Context{RegionId: to.GetContext().GetRegionId()}))
 	return err
