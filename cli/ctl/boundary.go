@@ -84,13 +84,12 @@ func (f borderForm) show(boundary []byte, quote string) string {
 	return shown
 }
 
-// cell is show for a column of a table: it cuts long keys, and returns none, in brackets, for a missing
-// boundary.
+// cell is show for a column of a table: it returns none, in brackets, for a missing boundary.
 func (f borderForm) cell(boundary []byte, none string) string {
 	if len(boundary) == 0 {
 		return "(" + none + ")"
 	}
-	return cut(f.show(boundary, ""), longestKey)
+	return f.show(boundary, "")
 }
 
 // regions returns what -o json prints about regions. In a cluster with transactions this includes the users'

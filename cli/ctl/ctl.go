@@ -226,16 +226,11 @@ func (o *options) print(w io.Writer, v any, render func(t table.Writer)) error {
 		enc.SetIndent("", "  ")
 		return enc.Encode(v)
 	}
-	t := table.NewWriter()
-	t.SetStyle(table.StyleLight)
-	if file, ok := w.(*os.File); ok && term.IsTerminal(int(file.Fd())) {
-		if width, _, err := term.GetSize(int(file.Fd())); err == nil {
-			t.Style().Box.UnfinishedRow = "…" // marks cut rows on a terminal; JSON and pipes get complete rows
-			t.Style().Size.WidthMax = width
-		}
+	width := 0
+	if file, ok := w.(*os.File); ok {
+		width, _, _ = term.GetSize(int(file.Fd())) // it fails for all but terminals
 	}
-	render(t)
-	text := t.Render()
+	text := renderTable(width, render)
 	if text == "" {
 		return nil
 	}

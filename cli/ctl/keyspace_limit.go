@@ -69,6 +69,7 @@ func (f limitFlag) Type() string {
 }
 
 func (f limitFlag) Set(word string) error {
+	word = strings.TrimSuffix(strings.TrimSuffix(word, "/s"), " requests") // as ratesText prints it
 	n, err := strconv.ParseUint(word, 10, 63)
 	if err != nil && !f.size {
 		return errors.New("it must be a whole number, or 0 for no limit")

@@ -242,7 +242,7 @@ func historyRows(t table.Writer, h history, now time.Time) {
 			what += "\nand a rollback"
 		}
 		if r.Value != nil {
-			value = cut(*r.Value, longestKey)
+			value = cut(*r.Value, longestValue)
 		}
 		t.AppendRow(table.Row{what, moment(r.StartTS, r.Started, now), committed, value})
 	}
@@ -257,7 +257,7 @@ func (l *mvccLock) describe(now time.Time) string {
 	if l.AsyncCommit {
 		text += "\nasync commit"
 	}
-	return text + "\nprimary " + cut(l.Primary, longestKey-len("primary "))
+	return text + "\nprimary " + l.Primary
 }
 
 // moment formats a timestamp, and below it the time that it contains.

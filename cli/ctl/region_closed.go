@@ -34,7 +34,7 @@ func (c *closedState) nameKey(f borderForm) {
 func (c *closedState) String() string {
 	text := fmt.Sprintf("what is older than %s", brief(time.Duration(c.BehindMS)*time.Millisecond))
 	if h := c.HeldBy; h != nil {
-		text += fmt.Sprintf("\nheld back by the lock on %s of transaction %d, which began %s ago", cut(h.Key, longestKey),
+		text += fmt.Sprintf("\nheld back by the lock on %s of transaction %d, which began %s ago", h.Key,
 			h.StartTS, brief(time.Duration(h.AgeMS)*time.Millisecond))
 	}
 	return text

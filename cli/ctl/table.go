@@ -2,6 +2,8 @@ package ctl
 
 import (
 	"fmt"
+	"math"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -11,15 +13,65 @@ import (
 	"github.com/jedib0t/go-pretty/v6/text"
 )
 
-// The layout of tables: numbers are aligned to the right, empty columns are left out, and long keys are cut,
-// so that a table fits into a terminal of 100 columns. JSON contains everything uncut.
+// The layout of tables: numbers are aligned to the right, and empty columns are left out, so that a table
+// with short keys fits into a terminal of 100 columns. Pipes and JSON get all keys whole, so that the next
+// command accepts them.
 
-// longestKey is the maximum length of a key in a table with other columns.
-const longestKey = 22
+// longestValue is the maximum length of a value in a table with other columns.
+const longestValue = 22
 
 // longestPlaces is the width of the column with a region's stores. During a replacement, with a note for each
 // peer, they fill several lines.
 const longestPlaces = 28
+
+// renderTable returns the table that fill makes. A width of 0 means any. If the table is wider, its longest
+// words lose their middles: keys that are tuples or paths begin alike, and differ at their ends. Rows that
+// are still too wide are cut.
+func renderTable(width int, fill func(t table.Writer)) string {
+	for _, most := range []int{math.MaxInt, 80, 64, 52, 42, 34, 28} {
+		if whole := newTable(most, fill).Render(); width == 0 || text.LongestLineLen(whole) <= width {
+			return whole
+		}
+	}
+	t := newTable(22, fill)
+	t.Style().Box.UnfinishedRow = "…"
+	t.Style().Size.WidthMax = width
+	return t.Render()
+}
+
+func newTable(longestWord int, fill func(t table.Writer)) table.Writer {
+	t := shortening{table.NewWriter(), longestWord}
+	t.SetStyle(table.StyleLight)
+	fill(t)
+	return t
+}
+
+// shortening is a table whose words have at most a number of letters.
+type shortening struct {
+	table.Writer
+	most int
+}
+
+var wordInCell = regexp.MustCompile(`\S+`)
+
+// AppendRow implements table.Writer.
+func (t shortening) AppendRow(row table.Row, configs ...table.RowConfig) {
+	row = slices.Clone(row)
+	for i, cell := range row {
+		if s, ok := cell.(string); ok && len(s) > t.most {
+			row[i] = wordInCell.ReplaceAllStringFunc(s, t.shorten)
+		}
+	}
+	t.Writer.AppendRow(row, configs...)
+}
+
+func (t shortening) shorten(word string) string {
+	letters, head := []rune(word), t.most/4
+	if len(letters) <= t.most {
+		return word
+	}
+	return string(letters[:head]) + "…" + string(letters[len(letters)-(t.most-head-1):])
+}
 
 // head sets the column names; a > after a name aligns the column to the right.
 func head(t table.Writer, names ...string) {

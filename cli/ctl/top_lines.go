@@ -293,7 +293,7 @@ func topRows(t table.Writer, by string, lines []topLine, limit int) {
 		if by == byPrefix && l.Prefix == "" {
 			l.Prefix = "(various)"
 		}
-		row(l.Keyspace, cut(l.Name, longestClient), cut(l.Prefix, longestKey), &l)
+		row(l.Keyspace, cut(l.Name, longestClient), l.Prefix, &l)
 	}
 	if n := len(lines) - limit; n > 0 {
 		text := fmt.Sprintf("(%d others)", n)

@@ -220,13 +220,13 @@ func (f *forms) openTxnRows(t table.Writer, open openTxns) {
 	for _, o := range open.list {
 		var keys, waits []string
 		for _, key := range o.keys[:min(len(o.keys), 3)] {
-			keys = append(keys, cut(f.out.Show(key), longestKey))
+			keys = append(keys, f.out.Show(key))
 		}
 		if more := o.locks - len(keys); more > 0 && o.locks > 0 {
 			keys = append(keys, fmt.Sprintf("and %d more", more))
 		}
 		for _, w := range o.waits {
-			waits = append(waits, fmt.Sprintf("%d\nto lock %s", w.WaitForTxn, cut(f.out.Show(w.Key), longestKey-len("to lock "))))
+			waits = append(waits, fmt.Sprintf("%d\nto lock %s", w.WaitForTxn, f.out.Show(w.Key)))
 		}
 		state := "waits"
 		switch {
