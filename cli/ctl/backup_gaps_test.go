@@ -36,7 +36,7 @@ func putEmpty(t *testing.T, client *txnkv.Client, key string) {
 
 func TestWatchRefusesFlagsOfTransactionsForRawKeys(t *testing.T) {
 	t.Setenv(endpointsVariable, shoaltest.Start(t, shoaltest.Stores(1)).PD())
-	ctl(t, "kv", "put", "a", "1")
+	ctl(t, "kv", "put", "a", "1", "--txn=false")
 	for _, flag := range []string{"--old", "--sorted"} {
 		_, err := runWith("", "watch", flag)
 		require.ErrorContains(t, err, "--old and --sorted are for transactions")
