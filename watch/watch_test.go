@@ -46,7 +46,7 @@ func TestRangesOfKeyspaces(t *testing.T) {
 
 // A program that cannot save a batch continues from the batch before, so the barrier must stay there.
 func TestBarrierStaysBeforeTheLastBatch(t *testing.T) {
-	w := &Watcher{options: Options{From: 5}, ranges: watchprogress.New(nil, nil, 10)}
+	w := &Watcher{options: Options{From: 5, AllKeyspaces: true}, ranges: watchprogress.New(nil, nil, 10)}
 	w.room = sync.NewCond(&w.mu)
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()

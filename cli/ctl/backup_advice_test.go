@@ -302,7 +302,7 @@ func TestAdviceAboutThePlace(t *testing.T) {
 	ctl(t, "kv", "put", "--txn", "a", "1")
 	ctl(t, "backup", "--new-key", key)
 	fail(t, "choose another name", "backup", "--new-key", key).again("--new-key", other)
-	fail(t, "it is empty, and must name a file", "backup", t.TempDir(), withKey, "").again(withKey, key)
+	fail(t, "--crypter.key-file is empty", "backup", t.TempDir(), withKey, "").again(withKey, key)
 	fail(t, "a directory of its own", "backup", keys).elsewhere()
 	fail(t, "or 0 for no limit", "backup", single, "--ratelimit", "1").again("--ratelimit", "0")
 	fail(t, "it must be a duration", "backup", t.TempDir(), "--keep", "-1s").again("--keep", "0s")

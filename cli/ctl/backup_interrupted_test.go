@@ -22,7 +22,7 @@ import (
 
 func deleteAll(t *testing.T) {
 	for key := range scanned(t) {
-		ctl(t, "kv", "del", key)
+		ctl(t, "kv", "del", key, "--read-as", "escaped")
 	}
 }
 
@@ -161,7 +161,7 @@ func TestKeyspaceIsDeletedAndCreatedAgain(t *testing.T) {
 	require.ErrorContains(t, err, "the deletion of a range")
 	ctl(t, "restore", all, "--until", "latest", "--allow-gaps")
 	require.Equal(t, map[string]string{"new": "3"}, scanned(t, "--keyspace", "shop", "--txn"))
-	require.Empty(t, scanned(t, "--keyspace", "shop"))
+	require.Empty(t, scanned(t, "--keyspace", "shop", "--txn=false"))
 	ctl(t, "restore", all, "--until", fmt.Sprint(before), "--keyspace", "shop", "--prefix", "", "--to-keyspace", "old")
 	require.Equal(t, map[string]string{"old": "1", "logged": "2"}, scanned(t, "--keyspace", "old", "--txn"))
 }

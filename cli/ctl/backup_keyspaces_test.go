@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -20,9 +21,12 @@ import (
 	"github.com/shoal-kv/shoal/shoaltest"
 )
 
-// scanned returns the rows that `ctl kv scan` shows.
+// scanned returns the rows that `ctl kv scan` shows: of a keyspace the raw ones, unless a flag is --txn.
 func scanned(t *testing.T, flags ...string) map[string]string {
 	t.Helper()
+	if slices.Contains(flags, "--keyspace") {
+		flags = append([]string{"--txn=false"}, flags...)
+	}
 	var rows []pair
 	require.NoError(t, json.Unmarshal([]byte(ctl(t, append([]string{"kv", "scan", "-o", "json"}, flags...)...)), &rows))
 	found := make(map[string]string)
@@ -35,7 +39,7 @@ func scanned(t *testing.T, flags ...string) map[string]string {
 // remaining returns the TTL of a raw key of a keyspace.
 func remaining(t *testing.T, key, keyspace string) time.Duration {
 	t.Helper()
-	left, err := time.ParseDuration(strings.TrimSpace(ctl(t, "kv", "ttl", key, "--keyspace", keyspace)))
+	left, err := time.ParseDuration(strings.TrimSpace(ctl(t, "kv", "ttl", key, "--keyspace", keyspace, "--txn=false")))
 	require.NoError(t, err)
 	return left
 }
@@ -69,7 +73,7 @@ func TestRestoreOfAKeyspaceEndsAnInterruptedOne(t *testing.T) {
 	})
 	require.ErrorIs(t, err, broken)
 	ctl(t, "restore", dir, "--keyspace", "shop")
-	ctl(t, "kv", "put", "apples", "new", "--keyspace", "shop")
+	ctl(t, "kv", "put", "apples", "new", "--keyspace", "shop", "--txn=false")
 	_, err = runWith("", "restore", dir)
 	require.ErrorContains(t, err, "the cluster is not empty")
 	require.Equal(t, "new", scanned(t, "--keyspace", "shop")["apples"])
@@ -135,7 +139,7 @@ func TestFromVersion1IntoAKeyspace(t *testing.T) {
 	require.Equal(t, want, scanned(t, "--keyspace", "shop"), "raw keys beside transactions")
 	_, err = runWith("", "restore", samples+"transactional")
 	require.ErrorContains(t, err, "--keyspace NAME loads it into one")
-	require.Equal(t, "OK\n", ctl(t, "kv", "del", "--keyspace", "shop", "--all"))
+	require.Equal(t, "OK\n", ctl(t, "kv", "del", "--keyspace", "shop", "--all", "--txn=false"))
 	require.Empty(t, scanned(t, "--keyspace", "shop"))
 	require.NotEmpty(t, scanned(t, "--keyspace", "shop", "--txn"))
 	_, err = runWith("", "kv", "del", "--all")

@@ -106,7 +106,7 @@ func TestBackupsBesideAnotherKeyspace(t *testing.T) {
 func TestLatestHasTheNewestRawKeys(t *testing.T) {
 	pd, place := newCluster(t), t.TempDir()
 	put := func(key, value string) {
-		ctl(t, "kv", "put", key, value, "--keyspace", "shop")
+		ctl(t, "kv", "put", key, value, "--keyspace", "shop", "--txn=false")
 		ctl(t, "kv", "put", key, value, "--keyspace", "shop", "--txn")
 	}
 	ctl(t, "keyspace", "create", "shop")

@@ -124,7 +124,7 @@ environment variable ` + endpointsVariable + `, or where "shoal playground" has 
 }
 
 // wrapCommands makes each command of a tree refuse empty words, and call leave when it ends, because a shell
-// runs any number of commands in one process. It wraps RunE, because cobra skips PostRun hooks after an error.
+// runs any number of commands in one process. It wraps RunE, because cobra skips PostRun after an error.
 func (o *options) wrapCommands(cmd *cobra.Command) {
 	if run := cmd.RunE; run != nil {
 		cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -3,11 +3,11 @@ package ctl
 import (
 	"cmp"
 	"context"
-	stderrors "errors"
 	"fmt"
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -83,8 +83,11 @@ func (s statusServers) differences(ctx context.Context) ([]difference, error) {
 		asking.Go(func() { failed[i] = s.call(ctx, http.MethodGet, id, consistency.DifferencesPath, &found[i]) })
 	}
 	asking.Wait()
-	list := []difference{}
+	list, silent := []difference{}, []string(nil)
 	for i := range ids {
+		if failed[i] != nil {
+			silent = append(silent, failed[i].Error())
+		}
 		for _, d := range found[i] {
 			one := difference{
 				RegionID: d.RegionID, StoreID: d.StoreID, PeerID: d.PeerID, Found: d.Found, Changed: d.Changed, Outcome: d.Outcome,
@@ -99,7 +102,10 @@ func (s statusServers) differences(ctx context.Context) ([]difference, error) {
 	slices.SortStableFunc(list, func(a, b difference) int {
 		return cmp.Or(a.Found.Compare(b.Found), cmp.Compare(a.StoreID, b.StoreID))
 	})
-	return list, errors.Annotate(stderrors.Join(failed...), "the history is incomplete")
+	if len(silent) > 0 {
+		return list, errors.Errorf("the history is incomplete: %s", strings.Join(silent, "; "))
+	}
+	return list, nil
 }
 
 // withoutVersion returns the boundary at a stored key, which may have a timestamp at its end.

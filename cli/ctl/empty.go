@@ -26,7 +26,7 @@ func refuseEmpty(cmd *cobra.Command, args []string) (err error) {
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		selectsAll := cmd.Name() == "restore" && f.Name == "prefix" // as its help says; it overwrites no key
 		if isEmpty(f.Value) && !slices.Contains(mayBeEmptyFlags, f.Name) && !selectsAll {
-			err = errors.Errorf("--%s %s: give it a value, or leave it out", f.Name, unsetVariable)
+			err = errors.Errorf("--%s %s", f.Name, unsetVariable)
 		}
 	})
 	names := slices.DeleteFunc(strings.Fields(cmd.Use)[1:], func(word string) bool { return word == "--" })

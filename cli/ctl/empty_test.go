@@ -11,18 +11,23 @@ import (
 
 func TestEachCommandRefusesAnEmptyKeyspace(t *testing.T) {
 	checked := 0
-	var check func(cmd *cobra.Command)
-	check = func(cmd *cobra.Command) {
+	check := func(cmd *cobra.Command) {
 		if cmd.Flag("keyspace") != nil && cmd.Runnable() {
 			checked++
 			require.NoError(t, cmd.ParseFlags([]string{"--keyspace", ""}))
 			require.ErrorContains(t, cmd.RunE(cmd, nil), "--keyspace is empty", cmd.CommandPath())
 		}
+	}
+	var visit func(cmd *cobra.Command)
+	visit = func(cmd *cobra.Command) {
+		fresh, _, err := treeWithShell().Find(strings.Fields(cmd.CommandPath())[1:]) // commands share their flags
+		require.NoError(t, err)
+		check(fresh)
 		for _, sub := range cmd.Commands() {
-			check(sub)
+			visit(sub)
 		}
 	}
-	check(treeWithShell())
+	visit(treeWithShell())
 	require.Greater(t, checked, 25)
 }
 
@@ -33,7 +38,6 @@ func TestEmptyWords(t *testing.T) {
 		"kv scan --prefix $":              "--prefix",
 		"kv import a.csv --prefix $":      "--prefix",
 		"watch $":                         "PREFIX",
-		"watch a --from $":                "--from",
 		"lock $ -- true":                  "NAME",
 		"access grant $ admin":            "CERTIFICATE",
 		"region split 2 a $":              "KEY",

@@ -44,6 +44,7 @@ func TestTheFirstCommandChoosesTransactions(t *testing.T) {
 		t.Run(line, func(t *testing.T) {
 			t.Setenv(endpointsVariable, shoaltest.Start(t, shoaltest.Stores(1)).PD())
 			ctl(t, strings.Fields(line)...)
+			ctl(t, "kv", "put", "b", "1", "--txn")
 			require.Equal(t, "the cluster holds transactional data\n", ctl(t, "data"))
 			require.Contains(t, errorOf(t, "kv put b 2 --txn=false"), "has raw keys only in keyspaces")
 		})

@@ -87,13 +87,13 @@ func (e *export) run(cmd *cobra.Command, name string) error {
 	if err := e.stateKind(); err != nil {
 		return err
 	}
-	if err := e.checkWhole(cmd, r); err != nil {
-		return err
-	}
 	ctx, stop := e.interruptible(cmd)
 	defer stop()
 	p := newProgress(cmd.ErrOrStderr(), "exported", 0, e.quiet)
 	write := func(w io.Writer) error {
+		if err := e.checkWhole(cmd, r); err != nil {
+			return err
+		}
 		rows, err := rowfile.NewWriter(w, format, e.encoding)
 		if err != nil {
 			return err

@@ -56,5 +56,5 @@ func TestAnExportOfAKnownKindNeedsOnlyTheRoutesOfPD(t *testing.T) {
 	_, err := runWith("", "kv", "export", "all.csv", "--kind", "both")
 	require.EqualError(t, err, `--kind is "both"; it must be raw or txn`)
 	_, err = runWith("", "kv", "export", "all.csv", "--kind", "raw", "--txn")
-	require.EqualError(t, err, "--kind raw contradicts --txn")
+	require.EqualError(t, err, "--kind raw contradicts --txn=true")
 }

@@ -222,7 +222,8 @@ func replicasName(span keyrange.Range) string {
 }
 
 // replicas returns a rule for n replicas of a range. A new rule overrides the existing rules of the group.
-func replicas(ctx context.Context, pd *pdapi.Client, space keySpace, span keyrange.Range, n int) (*placement.Rule, error) {
+func replicas(ctx context.Context, pd *pdapi.Client, space keySpace, span keyrange.Range, n int,
+) (*placement.Rule, error) {
 	rules, err := pd.Rules(ctx)
 	if err != nil {
 		return nil, err

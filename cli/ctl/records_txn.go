@@ -132,7 +132,8 @@ func (t *txnRecords) ttl(ctx context.Context, key []byte) (*uint64, error) {
 
 func (t *txnRecords) put(ctx context.Context, key, value []byte, ttl uint64) error {
 	if ttl > 0 {
-		_, err := t.kv.Apply(ctx, &kvclient.Request{TTL: ttl, Ops: []kvclient.Op{{Kind: kvclient.Put, Key: key, Value: value}}})
+		op := kvclient.Op{Kind: kvclient.Put, Key: key, Value: value, TTL: ttl}
+		_, err := t.kv.Apply(ctx, &kvclient.Request{Ops: []kvclient.Op{op}})
 		if errcode.Of(err) == errcode.Undetermined {
 			noteWrite(ctx)
 		}

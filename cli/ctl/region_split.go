@@ -25,7 +25,7 @@ func splitCommand(opts *options, f *forms) *cobra.Command {
 		Short: "Divide a region at keys, or in the middle",
 		Long: "Asks the store that leads a region to divide it at keys, which must lie in the region, or in the middle of what it holds. " +
 			"The region keeps its id and its last part; the answer shows all parts. (`shoal ctl operator add split-region` has the scheduler do it, and does not wait.)\n\n" +
-			"In an unused cluster, the keys are those of transactions, and it will hold transactions. With --txn=false they are raw keys.",
+			"In an unused cluster, the keys are those of transactions. With --txn=false they are raw keys, and it will hold raw data.",
 		Example: `  shoal ctl region split 12
   shoal ctl region split 12 user3000 user6000
   shoal ctl region split 12 7573 --read-as hex

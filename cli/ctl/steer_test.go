@@ -146,7 +146,7 @@ func (r rig) regions() {
 	r.does("balancer pause all 10m") // the balancers must not undo these changes
 	r.becomes("operator show", "nothing is being done")
 	id := r.region("m").ID
-	r.does(fmt.Sprintf("region split %d g p", id), "(first)", "g", "(last)")
+	r.does(fmt.Sprintf("region split %d g p --txn=false", id), "(first)", "g", "(last)")
 	r.becomes("region scan g p", "│ p ")
 	left, middle := r.region("a").ID, r.region("m")
 	r.region("q") // the scheduler knows all new regions

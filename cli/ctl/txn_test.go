@@ -66,7 +66,7 @@ func (c txnCluster) kv(t *testing.T) {
 	}{
 		{[]string{"get", key}, "there is no key '" + key + "'"},
 		{[]string{"put", "k", "v", "--ttl", "1s"}, "from 2s to a year"},
-		{[]string{"get", "k", "--cf", "lock"}, "--cf is for raw keys"},
+		{[]string{"get", "k", "--cf", "lock"}, "has raw keys only in keyspaces"},
 		{[]string{"put", strings.Repeat("k", 9000), "v"}, "max key size exceeded"},
 	} {
 		_, err := runWith("", append([]string{"kv"}, tc.args...)...)

@@ -11,8 +11,8 @@ import (
 
 // Once runs a write of a client from Raw, and ends it as undetermined as soon as a request may have been
 // applied without an answer. TiKV's client would send that request again. If another client has written the
-// key in between, the second copy would overwrite that acknowledged write. Requests that were refused or never
-// sent are repeated as usual.
+// key in between, the second copy would overwrite that acknowledged write. Requests that were refused or
+// never sent are repeated as usual.
 //
 // The client must have been opened with an interceptor in its context, because only then do its requests
 // carry their contexts.

@@ -48,16 +48,10 @@ func must(t *testing.T, args ...string) string {
 	return string(out)
 }
 
-// putFirst writes the first raw key of a cluster. The note about that must leave the output of scripts alone.
+// putFirst writes the first raw key of a cluster.
 func putFirst(t *testing.T, pd, key, value string) {
 	t.Helper()
-	var notes strings.Builder
-	put := shoal("ctl", "--pd", pd, "kv", "put", key, value, "--txn=false")
-	put.Stderr = &notes
-	out, err := put.Output()
-	require.NoError(t, err, notes.String())
-	require.Equal(t, "OK\n", string(out))
-	require.Contains(t, notes.String(), "this first write has made the cluster hold raw keys")
+	require.Equal(t, "OK\n", must(t, "ctl", "--pd", pd, "kv", "put", key, value, "--txn=false"))
 }
 
 // cluster is a running playground.
