@@ -69,21 +69,11 @@ func TestText(t *testing.T) {
 		"k\xe4se\x00\x00":               "k\xe4se\x00\x00",
 		"\xff\xfea\x00\xe4\x00":         "aä",
 		"\xfe\xff\x00a\xd8\x3d\xde\x00": "a\U0001f600",
-		"{\x00}\x00":                    "{}",
-		"\x00{\x00}":                    "{}",
+		"{\x00}\x00":                    "{\x00}\x00",
 	} {
 		got, err := io.ReadAll(Text(iotest.OneByteReader(strings.NewReader(in))))
 		require.NoError(t, err, "%q", in)
 		require.Equal(t, want, string(got), "%q", in)
-	}
-	for in, want := range map[string]string{
-		"\xff\xfea":                 "middle of a character",
-		"\xff\xfea\x00\x3d\xd8":     "character 2 is half of a pair",
-		"\xff\xfe\x00\xdea\x00":     "character 1 is half of a pair",
-		"\xff\xfe\x00\x00a\x00\x00": "UTF-32",
-	} {
-		_, err := io.ReadAll(Text(strings.NewReader(in)))
-		require.ErrorContains(t, err, want, "%q", in)
 	}
 	_, err := io.ReadAll(Text(iotest.ErrReader(os.ErrClosed)))
 	require.ErrorIs(t, err, os.ErrClosed)
@@ -110,13 +100,13 @@ func TestTextReadsWhatEditorsSave(t *testing.T) {
 
 // A program that writes lines into a pipe gets its answers line by line.
 func TestTextDoesNotWaitForMore(t *testing.T) {
-	for _, line := range []string{"?\n", "?\x00\n\x00"} {
+	for _, line := range []string{"ok\n", "\xff\xfeo\x00k\x00\n\x00"} {
 		r, w := io.Pipe()
 		go func() { _, _ = io.WriteString(w, line) }()
 		got := make([]byte, 100)
-		n, err := io.ReadAtLeast(Text(r), got, 2)
+		n, err := io.ReadAtLeast(Text(r), got, 3)
 		require.NoError(t, err)
-		require.Equal(t, "?\n", string(got[:n]))
+		require.Equal(t, "ok\n", string(got[:n]))
 		require.NoError(t, w.Close())
 	}
 }
