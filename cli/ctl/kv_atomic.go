@@ -54,6 +54,7 @@ func (k *kv) needTxn(feature string) error {
 
 func (k *kv) apply(cmd *cobra.Command, r *kvclient.Request) (res kvclient.Result, err error) {
 	err = k.withClient(cmd, func(ctx context.Context, c *kvclient.Client) error {
+		r.KeepExpiry = true
 		res, err = c.Apply(ctx, r)
 		return err
 	})
@@ -106,14 +107,15 @@ func (k *kv) countCommand() *cobra.Command {
 }
 
 const rawSwapHelp = `With raw keys, this is atomic only against writers in atomic mode (client-go's
-SetAtomicForCAS, these commands, and the HTTP gateway), and the key loses its TTL.`
+SetAtomicForCAS, these commands, and the HTTP gateway).`
 
 func (k *kv) casCommand() *cobra.Command {
 	var absent bool
 	cmd := &cobra.Command{
 		Use:   "cas KEY [OLD] NEW",
 		Short: "Set the value of a key if it has the value OLD (compare-and-set)",
-		Long: "Set the value of a key if it has the value OLD, or with --absent if it does not exist.\n\n" + rawSwapHelp +
+		Long: "Set the value of a key if it has the value OLD, or with --absent if it does not exist.\n" +
+			"Like a put, it makes the key permanent.\n\n" + rawSwapHelp +
 			"\n\n" + checkStatusHelp,
 		Annotations: map[string]string{looksUp: "true"},
 		Example: `  shoal ctl kv cas leader --absent ann
@@ -151,8 +153,8 @@ func (k *kv) addCommand() *cobra.Command {
 		Long: `Add NUMBER, or 1, to the value of a key, and print the sum. The value is a decimal
 integer of 64 bits; a key that does not exist counts as 0.
 
-The counter becomes permanent. With --ttl it keeps a running TTL instead, and otherwise
-gets this one, so it counts within a window of time. --ttl is not for raw keys.
+The counter keeps a running TTL or its lease. With --ttl, a counter without a TTL gets this
+one, so it counts within a window of time. --ttl is not for raw keys.
 
 ` + rawSwapHelp,
 		Example: `  shoal ctl kv add visits
@@ -200,7 +202,7 @@ operations take effect together. Words are quoted as in a shell.
 
 Conditions see the state before the transaction, and each operation sees the earlier
 ones. The command prints the existing keys of get, add, max and min, with their values.
-It is not for raw keys.
+add, max and min keep a running TTL or a lease. The command is not for raw keys.
 
 A VERSION is the fencing token of "shoal ctl lock", or an ETag of the HTTP gateway.
 

@@ -143,6 +143,9 @@ func (c *Client) attempt(ctx context.Context, r *Request, repeated bool) (_ Resu
 	if err := leasing.keepDeadlines(ctx, before); err != nil {
 		return Result{}, err
 	}
+	if err := leasing.keepExpiries(ctx); err != nil {
+		return Result{}, err
+	}
 	rows, refused := r.evaluate(before)
 	switch {
 	case !r.Writes():
@@ -167,7 +170,7 @@ func (c *Client) attempt(ctx context.Context, r *Request, repeated bool) (_ Resu
 	}
 	var commitTS uint64
 	if c.Raw() {
-		err = c.writeRaw(ctx, writes, before, r.TTL)
+		err = c.writeRaw(ctx, r, writes, before)
 	} else {
 		commitTS, err = c.commit(ctx, s.TS, writes, reads, repeated)
 	}

@@ -43,13 +43,17 @@ func (c *Client) begin(r *Request, terms keyclient.Terms) *keyclient.Txn {
 
 // writeRaw writes rows of different raw keys, each by itself. A row without a value deletes its key. If the
 // request has read, it has only one key, and that is written only if it still has its row in before.
-func (c *Client) writeRaw(ctx context.Context, writes, before []Row, ttl uint64) error {
+func (c *Client) writeRaw(ctx context.Context, r *Request, writes, before []Row) error {
+	ttl, err := c.rawTTL(ctx, r, before)
+	if err != nil {
+		return err
+	}
 	var expected *keyclient.Row
 	if len(before) > 0 {
 		expected = &keyclient.Row{Value: before[0].Value}
 	}
 	var partial atomic.Bool
-	err := each(len(writes), func(i int) error {
+	err = each(len(writes), func(i int) error {
 		err := c.keys.RawWrite(ctx, keyclient.Row{Key: writes[i].Key, Value: writes[i].Value}, expected, ttl)
 		if err == nil || errcode.Of(err) == errcode.Undetermined {
 			partial.Store(true)

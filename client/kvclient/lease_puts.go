@@ -97,10 +97,12 @@ type leasing struct {
 	request *Request
 	txn     *lease.Txn
 	puts    []lease.Put
+	// kept are the indexes of the puts that keep the expiry of a computed key.
+	kept []int
 }
 
 func (c *Client) beginLeasing(r *Request, start uint64) *leasing {
-	if c.Raw() || !slices.ContainsFunc(r.Ops, r.expires) {
+	if c.Raw() || !slices.ContainsFunc(r.Ops, r.expires) && !r.keepsExpiry() {
 		return nil
 	}
 	return &leasing{request: r, txn: lease.Begin(c.leases, start), puts: r.expiringPuts()}
@@ -149,12 +151,15 @@ func (l *leasing) check(ctx context.Context, own, extra []Row) (held bool, err e
 	return held, err
 }
 
-// adds returns the puts that are the results of adds with a TTL, by key.
+// adds returns the puts that are the results of adds with a TTL, or that keep an expiry, by key.
 func (l *leasing) adds() map[string]*lease.Put {
-	if l == nil || !l.request.Has(Add) {
+	if l == nil || !l.request.Computes() {
 		return nil
 	}
 	adds := make(map[string]*lease.Put)
+	for _, at := range l.kept {
+		adds[string(l.puts[at].Key)] = &l.puts[at]
+	}
 	for _, op := range l.request.Ops {
 		if op.Kind == Add && op.TTL != 0 {
 			at := slices.IndexFunc(l.puts, func(p lease.Put) bool { return bytes.Equal(p.Key, op.Key) })
@@ -188,7 +193,7 @@ func (l *leasing) keepDeadlines(ctx context.Context, own []Row) error {
 
 // bind adds the rows of the leases to the attempt's writes.
 func (l *leasing) bind(ctx context.Context, writes []Row) ([]Row, error) {
-	if l == nil || len(writes) == 0 {
+	if l == nil || len(writes) == 0 || len(l.puts) == 0 && l.request.keepsExpiry() {
 		return writes, nil
 	}
 	adds := l.adds()

@@ -1,0 +1,35 @@
+package lease
+
+import "context"
+
+// Expiry is the end of a key: either its lease, or the deadline of its TTL.
+type Expiry struct {
+	Lease    ID
+	Deadline uint64
+}
+
+// Expiries returns the ends of those keys that are not permanent in the transaction's snapshot.
+func (t *Txn) Expiries(ctx context.Context, keys [][]byte) (map[string]Expiry, error) {
+	names := make([][]byte, len(keys))
+	for i, key := range keys {
+		names[i] = bindingKey(nameOf(key))
+	}
+	rows, err := t.get(ctx, names...)
+	if err != nil {
+		return nil, err
+	}
+	members := make([]member, len(rows))
+	for i, row := range rows {
+		members[i].binding = parseBinding(row)
+	}
+	if err := t.compare(ctx, members); err != nil {
+		return nil, err
+	}
+	ends := make(map[string]Expiry)
+	for _, m := range members {
+		if m.bound {
+			ends[string(m.binding.key)] = Expiry{m.binding.Lease, m.binding.Deadline}
+		}
+	}
+	return ends, nil
+}
