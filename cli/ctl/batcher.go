@@ -21,16 +21,18 @@ type batcher struct {
 	limits  rowLimits
 	skip    int64         // number of rows to skip
 	timeout time.Duration // for one attempt to write a batch
-	put     func(ctx context.Context, keys, values [][]byte) error
+	put     func(ctx context.Context, rows []rowfile.Row) error
 	done    func(rows int, bytes int64) // called after each batch
 	state   string                      // past participle for messages: "written"
 	// dryRun omits the advice to skip the good rows, because an import that followed it would lack them.
 	dryRun bool
 
-	keys, values [][]byte // the current batch; its first row is on line first
-	first        int
-	bytes        int64
-	written      int64 // rows of the file that are done, skipped ones included
+	batch   []rowfile.Row // its first row is on line first
+	seen    seenKeys
+	expired int64 // rows that were left out
+	first   int
+	bytes   int64
+	written int64 // rows of the file that are done, skipped ones included
 }
 
 // run writes all rows. Its error names the rows that are written.
@@ -44,12 +46,12 @@ func (b *batcher) run(ctx context.Context) error {
 			b.written++
 			continue
 		}
-		if len(b.keys) == 0 {
+		if len(b.batch) == 0 {
 			b.first = b.rows.Line()
 		}
-		b.keys, b.values = append(b.keys, row.Key), append(b.values, row.Value)
+		b.batch = append(b.batch, row)
 		b.bytes += int64(len(row.Key) + len(row.Value))
-		if len(b.keys) >= batchRows || b.bytes >= batchBytes {
+		if len(b.batch) >= batchRows || b.bytes >= batchBytes {
 			if err := b.flush(ctx); err != nil {
 				return err
 			}
@@ -69,6 +71,7 @@ func (b *batcher) next(n int64) (rowfile.Row, error) {
 	if err = b.limits.check(row); err != nil {
 		err = &rowfile.RowError{Row: int(n + 1), Line: b.rows.Line(), Err: err}
 	}
+	b.seen.add(row.Key)
 	return row, err
 }
 
@@ -100,33 +103,60 @@ func (b *batcher) checkSkip(n int64) error {
 
 // flush writes the batch.
 func (b *batcher) flush(ctx context.Context) error {
-	if len(b.keys) == 0 {
+	if len(b.batch) == 0 {
 		return nil
 	}
-	err := rawclient.InHalves(0, len(b.keys), func(from, to int) error {
-		if !b.limits.txn {
-			return b.attempt(ctx, from, to)
+	live, size := unexpired(b.batch, time.Now())
+	err := rawclient.InHalves(0, len(live), func(from, to int) error {
+		if from == to {
+			return nil
 		}
-		return rawclient.AtRate(ctx, func(ctx context.Context) error { return b.attempt(ctx, from, to) })
+		if !b.limits.txn {
+			return b.attempt(ctx, live[from:to])
+		}
+		return rawclient.AtRate(ctx, func(ctx context.Context) error { return b.attempt(ctx, live[from:to]) })
 	})
 	if err != nil && b.dryRun {
 		return fmt.Errorf("%w; %s", err, b.progress())
 	}
 	if err != nil {
 		return fmt.Errorf("%w; %s, rows %d to %d (from line %d on) may be or not: run again, with --skip %d to go on from there",
-			err, b.progress(), b.written+1, b.written+int64(len(b.keys)), b.first, b.written)
+			err, b.progress(), b.written+1, b.written+int64(len(b.batch)), b.first, b.written)
 	}
-	b.written += int64(len(b.keys))
-	b.done(len(b.keys), b.bytes)
-	b.keys, b.values, b.bytes = b.keys[:0], b.values[:0], 0
+	b.written += int64(len(b.batch))
+	b.expired += int64(len(b.batch) - len(live))
+	b.done(len(live), size)
+	b.batch, b.bytes = b.batch[:0], 0
 	return nil
 }
 
+// unexpired returns the rows that have not expired, and the bytes of their keys and values.
+func unexpired(rows []rowfile.Row, now time.Time) (live []rowfile.Row, size int64) {
+	for _, row := range rows {
+		if row.Expires.IsZero() || row.Expires.After(now) {
+			live, size = append(live, row), size+int64(len(row.Key)+len(row.Value))
+		}
+	}
+	return live, size
+}
+
+// notes describes the lines and rows that have not become keys of their own.
+func (b *batcher) notes() []string {
+	notes := b.rows.Notes()
+	if n := b.seen.repeated; n > 0 {
+		notes = append(notes, form.Count(n, "row")+" had the key of an earlier row, and replaced its value")
+	}
+	if b.expired > 0 {
+		notes = append(notes, "left out "+form.Count(b.expired, "row")+" whose TTL had ended")
+	}
+	return notes
+}
+
 // attempt writes a part of the batch within the timeout.
-func (b *batcher) attempt(ctx context.Context, from, to int) error {
+func (b *batcher) attempt(ctx context.Context, rows []rowfile.Row) error {
 	ctx, cancel := context.WithTimeout(ctx, b.timeout)
 	defer cancel()
-	err := b.put(ctx, b.keys[from:to], b.values[from:to])
+	err := b.put(ctx, rows)
 	if err != nil && ctx.Err() != nil {
 		return fmt.Errorf("%w: %w", ctx.Err(), err) // the reason for the end, and the error that delayed the write
 	}

@@ -30,7 +30,7 @@ func file(n, valueBytes int) rowfile.Reader {
 	})
 }
 
-func newBatcher(rows rowfile.Reader, put func(ctx context.Context, keys, values [][]byte) error) *batcher {
+func newBatcher(rows rowfile.Reader, put func(ctx context.Context, rows []rowfile.Row) error) *batcher {
 	return &batcher{
 		rows: rows, limits: defaultRowLimits(), timeout: time.Minute, state: "written", put: put, done: func(int, int64) {},
 	}
@@ -49,11 +49,11 @@ func TestBatchesAreBounded(t *testing.T) {
 	} {
 		var got []int
 		next := 0
-		b := newBatcher(file(tc.rows, tc.valueBytes), func(_ context.Context, keys, values [][]byte) error {
-			got = append(got, len(keys))
-			for i, key := range keys {
-				require.Equal(t, fmt.Sprint(next), string(key))
-				require.Len(t, values[i], tc.valueBytes)
+		b := newBatcher(file(tc.rows, tc.valueBytes), func(_ context.Context, rows []rowfile.Row) error {
+			got = append(got, len(rows))
+			for _, row := range rows {
+				require.Equal(t, fmt.Sprint(next), string(row.Key))
+				require.Len(t, row.Value, tc.valueBytes)
 				next++
 			}
 			return nil
@@ -70,11 +70,13 @@ func TestBatchesAreBounded(t *testing.T) {
 func TestRowsThatFitAloneAreImported(t *testing.T) {
 	var written []byte
 	limit := 2
-	put := func(_ context.Context, keys, _ [][]byte) error {
-		if len(keys) > limit {
+	put := func(_ context.Context, rows []rowfile.Row) error {
+		if len(rows) > limit {
 			return &request.LimitError{What: "entry size"}
 		}
-		written = append(written, bytes.Join(keys, nil)...)
+		for _, row := range rows {
+			written = append(written, row.Key...)
+		}
 		return nil
 	}
 	require.NoError(t, newBatcher(file(10, 1), put).run(t.Context()))
@@ -91,7 +93,7 @@ func TestAFailedBatchIsNamed(t *testing.T) {
 		2: "no luck; rows 3 to 1026 are written, rows 1027 to 2050 (from line 1028 on) may be or not: run again, with --skip 1026 to go on from there",
 	} {
 		calls := 0
-		b := newBatcher(file(3*batchRows, 0), func(context.Context, [][]byte, [][]byte) error {
+		b := newBatcher(file(3*batchRows, 0), func(context.Context, []rowfile.Row) error {
 			if calls++; calls == 2 {
 				return stderrors.New("no luck")
 			}
@@ -105,11 +107,11 @@ func TestAFailedBatchIsNamed(t *testing.T) {
 
 func TestAnInterruptedImportSaysHowFarItCame(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
-	b := newBatcher(file(2*batchRows, 0), func(context.Context, [][]byte, [][]byte) error {
+	b := newBatcher(file(2*batchRows, 0), func(context.Context, []rowfile.Row) error {
 		cancel()
 		return nil
 	})
-	b.put = func(ctx context.Context, _, _ [][]byte) error {
+	b.put = func(ctx context.Context, _ []rowfile.Row) error {
 		defer cancel()
 		return ctx.Err()
 	}
@@ -120,7 +122,7 @@ func TestAnInterruptedImportSaysHowFarItCame(t *testing.T) {
 	// Ctrl-C also stops the program that writes into the pipe, so the end of the pipe is not the end of the
 	// rows.
 	ctx, cancel = context.WithCancel(t.Context())
-	b = newBatcher(file(batchRows, 0), func(context.Context, [][]byte, [][]byte) error {
+	b = newBatcher(file(batchRows, 0), func(context.Context, []rowfile.Row) error {
 		cancel()
 		return nil
 	})
@@ -128,7 +130,7 @@ func TestAnInterruptedImportSaysHowFarItCame(t *testing.T) {
 }
 
 func TestImportsPatienceIsABatchs(t *testing.T) {
-	b := newBatcher(file(1, 0), func(ctx context.Context, _, _ [][]byte) error {
+	b := newBatcher(file(1, 0), func(ctx context.Context, _ []rowfile.Row) error {
 		<-ctx.Done()
 		return stderrors.New("busy")
 	})
@@ -141,7 +143,7 @@ func TestImportsPatienceIsABatchs(t *testing.T) {
 func TestAnImportWaitsForADebtBeyondItsTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		paid := time.Now().Add(time.Hour)
-		b := newBatcher(file(3, 1), func(ctx context.Context, _, _ [][]byte) error {
+		b := newBatcher(file(3, 1), func(ctx context.Context, _ []rowfile.Row) error {
 			if debt := time.Until(paid); debt > 0 {
 				return fmt.Errorf(`keyspace "shop" is above its limit of 1 requests a second for another %s`, debt)
 			}
@@ -180,10 +182,27 @@ func TestADryRunDoesNotAdviseToSkipRows(t *testing.T) {
 	for _, interrupted := range []error{nil, context.Canceled} {
 		rows := rowfile.NewReader(strings.NewReader("key,value\na,1\n,2\n"),
 			rowfile.Options{Format: rowfile.CSV, Plain: form.Text, Limit: 1 << 20})
-		b := newBatcher(rows, func(context.Context, [][]byte, [][]byte) error { return interrupted })
+		b := newBatcher(rows, func(context.Context, []rowfile.Row) error { return interrupted })
 		b.dryRun = true
 		err := b.run(t.Context())
 		require.Error(t, err)
 		require.NotContains(t, err.Error(), "--skip")
 	}
+}
+
+func TestRepeatedAndExpiredRowsAreCounted(t *testing.T) {
+	const text = "key,value,expires:rfc3339\na,1,\nb,2,2001-01-01T00:00:00Z\nc,3,\na,4,\n"
+	opts := rowfile.Options{Format: rowfile.CSV, Plain: form.Text, Limit: 1 << 10, Expiring: true}
+	written := ""
+	b := newBatcher(rowfile.NewReader(strings.NewReader(text), opts), func(_ context.Context, rows []rowfile.Row) error {
+		for _, row := range rows {
+			written += string(row.Value)
+		}
+		return nil
+	})
+	require.NoError(t, b.run(t.Context()))
+	require.Equal(t, "134", written)
+	require.Equal(t, []string{
+		"1 row had the key of an earlier row, and replaced its value", "left out 1 row whose TTL had ended",
+	}, b.notes())
 }

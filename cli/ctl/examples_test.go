@@ -69,7 +69,7 @@ func TestTabOffersIDs(t *testing.T) {
 		"store 1 ":                          ":4\n",
 		"kv get ":                           ":4\n",
 		"kv get --show-as ":                 "escaped\nhex\nbase64\ntext\n:4\n",
-		"kv import ":                        "csv\nndjson\njsonl\n:8\n",
+		"kv import ":                        "csv\ntsv\nndjson\njsonl\n:8\n",
 		"kv import - --format ":             "csv\nndjson\n:4\n",
 	} {
 		words := strings.Split(args, " ")

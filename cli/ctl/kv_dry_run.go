@@ -10,6 +10,7 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
 
+	"github.com/shoal-kv/shoal/cli/rowfile"
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/proto/keyspace"
@@ -45,7 +46,7 @@ func (i *imports) rehearse(ctx context.Context, cmd *cobra.Command, b *batcher) 
 	if i.ingest {
 		return checkSorted(ctx, b)
 	}
-	b.put = func(ctx context.Context, _, _ [][]byte) error { return ctx.Err() }
+	b.put = func(ctx context.Context, _ []rowfile.Row) error { return ctx.Err() }
 	return b.run(ctx)
 }
 

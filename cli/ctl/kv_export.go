@@ -4,6 +4,8 @@ import (
 	"context"
 	"io"
 	"os"
+	"path/filepath"
+	"strings"
 
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
@@ -22,21 +24,21 @@ import (
 type export struct {
 	*kv
 	start, end, prefix string // as given on the command line
-	encoding           form.Form
-	format             rowfile.Format
+	file               rowfile.Layout
 	quiet, outside     bool
 	stated             string // the value of --kind
+	leased             int64  // the keys that were left out
 }
 
 func (k *kv) exportCommand() *cobra.Command {
-	e := export{kv: k, encoding: form.Escaped}
+	e := export{kv: k, file: rowfile.Layout{Encoding: form.Escaped}}
 	cmd := &cobra.Command{
 		Use:   "export FILE",
 		Short: "Write the keys of a range and their values to a CSV or NDJSON file",
 		Long: `Write the keys of a range and their values to a CSV or NDJSON file, in the order
 of the keys.
 
-FILE ends in .csv, .ndjson or .jsonl, or --format names its format; - is standard
+FILE ends in .csv, .tsv, .ndjson or .jsonl, or --format names its format; - is standard
 output. The file says in which form its keys and values are (--encoding), so
 that "kv import" reads back exactly the bytes that there were. A file is written
 under another name and renamed when it is complete: FILE is the old one or a
@@ -53,8 +55,10 @@ choose it only for data that you trust, or for other programs.
 
 Of transactions the file is a snapshot: all that was committed when the export
 began. Raw keys have no versions: they are read page by page, and what is written
-meanwhile may be in the file or not. Leases and TTLs are not exported, so all keys
-are permanent after an import.`,
+meanwhile may be in the file or not.
+
+A key with a TTL is written with its deadline, for which a CSV has a third column if
+keys of the range can expire. The keys of leases, such as locks, are left out.`,
 		Example: `  shoal ctl kv export all.csv
   shoal ctl kv export users.ndjson --prefix user/
   shoal ctl kv export - --format csv --start a --end m | gzip > a-m.csv.gz
@@ -67,18 +71,20 @@ are permanent after an import.`,
 	f.StringVar(&e.start, "start", "", "`key` to begin with; the first one if empty")
 	f.StringVar(&e.end, "end", "", "`key` to stop before; after the last one if empty")
 	f.StringVar(&e.prefix, "prefix", "", "export the keys that begin with this `key`")
-	f.Var(&e.format, "format", "what FILE is: csv or ndjson; by its name if not given")
-	f.Var(&e.encoding, "encoding", "how keys and values are written in the file: escaped, hex, base64 or text")
+	f.Var(&e.file.Format, "format", "what FILE is: csv or ndjson; by its name if not given")
+	f.Var(&e.file.Encoding, "encoding", "how keys and values are written in the file: escaped, hex, base64 or text")
 	f.StringVar(&e.stated, "kind", "", "`kind` of data, raw or txn, for a cluster that cannot be asked for it: one of TiKV")
 	f.BoolVar(&e.outside, "outside-keyspaces", false, "in a cluster with keyspaces: export the keys that belong to none")
 	f.BoolVar(&e.quiet, "quiet", false, "show no progress")
 	return cmd
 }
 
-func (e *export) run(cmd *cobra.Command, name string) error {
-	format, err := fileFormat(name, e.format)
-	if err != nil {
+func (e *export) run(cmd *cobra.Command, name string) (err error) {
+	if e.file.Format, err = fileFormat(name, e.file.Format); err != nil {
 		return err
+	}
+	if strings.EqualFold(filepath.Ext(name), ".tsv") {
+		e.file.Delimiter = '\t'
 	}
 	r, err := e.keyRange()
 	if err != nil {
@@ -94,14 +100,7 @@ func (e *export) run(cmd *cobra.Command, name string) error {
 		if err := e.checkWhole(cmd, r); err != nil {
 			return err
 		}
-		rows, err := rowfile.NewWriter(w, format, e.encoding)
-		if err != nil {
-			return err
-		}
-		return e.withKV(ctx, func(data records) error {
-			e.warnOfLeases(ctx, cmd, data)
-			return e.copy(ctx, data, r, rows, p)
-		})
+		return e.withKV(ctx, func(data records) error { return e.copy(ctx, data, r, w, p) })
 	}
 	if name == "-" {
 		err = write(cmd.OutOrStdout())
@@ -113,8 +112,13 @@ func (e *export) run(cmd *cobra.Command, name string) error {
 		return err
 	}
 	p.summary()
+	if e.leased > 0 {
+		cmd.PrintErrf("left out %s of leases, which nobody would renew after an import\n", form.Count(e.leased, "key"))
+	}
 	if e.output == asJSON && name != "-" {
-		return e.print(cmd.OutOrStdout(), p.outcome(), nil)
+		o := p.outcome()
+		o.Leased = e.leased
+		return e.print(cmd.OutOrStdout(), o, nil)
 	}
 	return nil
 }
@@ -169,34 +173,41 @@ func (e *export) keyRange() (r keyrange.Range, err error) {
 }
 
 // copy writes all rows. Its error names the first key that is missing.
-func (e *export) copy(ctx context.Context, data records, r keyrange.Range, w rowfile.Writer, p *progress) error {
-	from := pages{records: data, Range: r}
-	for !from.done {
+func (e *export) copy(ctx context.Context, data records, r keyrange.Range, out io.Writer, p *progress) (err error) {
+	if e.file.Expiring, err = data.mayExpire(ctx, r, e.timeout); err != nil {
+		return errors.Annotatef(err, "stopped after 0 rows, before key '%s'", form.Escaped.Show(r.Start))
+	}
+	w, err := rowfile.NewWriter(out, e.file)
+	if err != nil {
+		return err
+	}
+	for from := (pages{records: data, Range: r}); !from.done; {
 		at := from.Start
-		keys, values, err := e.page(ctx, &from)
+		rows, err := e.page(ctx, &from)
 		if err != nil {
 			return errors.Annotatef(err, "stopped after %s, before key '%s'", form.Count(p.rows, "row"),
 				form.Escaped.Show(at))
 		}
 		size := int64(0)
-		for i, key := range keys {
-			if err := w.Write(rowfile.Row{Key: key, Value: values[i]}); err != nil {
+		for i, row := range rows {
+			if err := w.Write(row); err != nil {
 				return errors.Annotatef(err, "stopped after %s, at key '%s'", form.Count(p.rows+int64(i), "row"),
-					form.Escaped.Show(key))
+					form.Escaped.Show(row.Key))
 			}
-			size += int64(len(key) + len(values[i]))
+			size += int64(len(row.Key) + len(row.Value))
 		}
 		if err := w.Flush(); err != nil {
 			return errors.Annotatef(err, "stopped after %s", form.Count(p.rows, "row"))
 		}
-		p.add(len(keys), size, p.bytes+size)
+		p.add(len(rows), size, p.bytes+size)
 	}
 	return nil
 }
 
 // page reads the next page, with its own timeout. If a page fails, page tries once more with fewer rows,
 // because the page may exceed the largest answer of a store.
-func (e *export) page(ctx context.Context, from *pages) (keys, values [][]byte, err error) {
+func (e *export) page(ctx context.Context, from *pages) (rows []rowfile.Row, err error) {
+	var keys, values [][]byte
 	for range 2 {
 		limited, cancel := context.WithTimeout(ctx, e.timeout)
 		keys, values, err = from.next(limited, longestPage)
@@ -205,7 +216,17 @@ func (e *export) page(ctx context.Context, from *pages) (keys, values [][]byte, 
 			break
 		}
 	}
-	return keys, values, err
+	for i, key := range keys {
+		rows = append(rows, rowfile.Row{Key: key, Value: values[i]})
+	}
+	if err != nil || !e.file.Expiring {
+		return rows, err
+	}
+	limited, cancel := context.WithTimeout(ctx, e.timeout)
+	defer cancel()
+	rows, leased, err := from.withDeadlines(limited, rows)
+	e.leased += int64(leased)
+	return rows, err
 }
 
 // fileFormat determines a file's format from the flag or the name.
@@ -220,7 +241,7 @@ func fileFormat(name string, flag rowfile.Format) (rowfile.Format, error) {
 	case name == "-":
 		return "", errors.New("for standard input or output say --format csv or --format ndjson")
 	}
-	return "", errors.Errorf("%s ends in none of .csv, .ndjson and .jsonl; say --format csv or --format ndjson", name)
+	return "", errors.Errorf("%s ends in none of .csv, .tsv, .ndjson and .jsonl; say --format csv or --format ndjson", name)
 }
 
 // replaceFile writes a file under a temporary name beside it, and renames it when it is complete and on disk.

@@ -2,17 +2,18 @@ package ctl
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"os"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/cli/rowfile"
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/client/lease"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
@@ -43,24 +44,32 @@ type imports struct {
 }
 
 func (k *kv) importCommand() *cobra.Command {
-	i := imports{kv: k, file: rowfile.Options{Plain: form.Text, Delimiter: rowfile.Comma}, limits: defaultRowLimits()}
+	i := imports{kv: k, file: rowfile.Options{Plain: form.Text}, limits: defaultRowLimits()}
 	cmd := &cobra.Command{
 		Use:   "import FILE",
 		Short: "Put the rows of a CSV or NDJSON file",
 		Long: `Put the rows of a CSV or NDJSON file, such as "kv export" writes.
 
-FILE ends in .csv, .ndjson or .jsonl, or --format names its format; - is standard
+FILE ends in .csv, .tsv, .ndjson or .jsonl, or --format names its format; - is standard
 input. A CSV begins with key,value; a line of NDJSON is {"key":"…","value":"…"}.
 The file says in which form its keys and values are: in the header as
 key:FORM,value:FORM, in each line of NDJSON as "encoding":"FORM". Where it does
 not, --encoding does; without it, they are text byte for byte. (--read-as is for
 arguments only.)
 
-Any other table will do, too, when it has a column id, or when --key-column names
+Any other table will do, too, when it has a column id or key, or when --key-column names
 the column of the keys. The values are in --value-column; several of them, or all others if none is named,
 become one JSON object of strings, such as {"name":"Ann","email":"ann@example.org"}.
 --prefix puts the same beginning before every key. Of two rows with one key the
-later one stays.
+later one stays, and the command counts such rows.
+
+The header shows the delimiter. Titles and comments may precede it, and it may appear
+again where files were joined. If it has a blank after each delimiter, such blanks are
+no data. A line end within quotes becomes \n. Text is UTF-8, or UTF-16 with a byte-order
+mark; --charset names any other character set.
+
+A key that had a TTL at its export expires at the same time as it would have there. If
+that time has passed, its row is left out. --ingest refuses such rows.
 
 Rows are put in batches, in the file's order. With transactions, each batch is
 one; the whole import is not. At the first row that is wrong or cannot be written
@@ -78,7 +87,7 @@ fail for two minutes, on a full disk for 15 seconds, or for --timeout, the impor
 stops. The last example sorts a CSV whose keys are plain text without quotes, and
 so without commas. --dry-run --ingest checks the order of any file.`,
 		Example: `  shoal ctl kv import all.csv
-  shoal ctl kv import all.csv --ingest
+  shoal ctl kv import users.ndjson --ingest
   shoal ctl kv import users.ndjson --dry-run
   shoal ctl kv import users.csv --key-column id --prefix user/
   shoal ctl kv import users.csv --key-column id --value-column name,email
@@ -91,7 +100,8 @@ so without commas. --dry-run --ingest checks the order of any file.`,
 	}
 	f := cmd.Flags()
 	f.Var(&i.file.Format, "format", "what FILE is: csv or ndjson; by its name if not given")
-	f.Var(&i.file.Delimiter, "delimiter", "what divides the columns of a CSV: comma, semicolon, tab or pipe")
+	f.Var(&i.file.Delimiter, "delimiter", "what divides the columns of a CSV: comma, semicolon, tab or pipe; by its header if not given")
+	f.Var(&i.file.Charset, "charset", "character set of FILE, such as windows-1252; UTF-8 if not given")
 	f.StringVar(&i.file.KeyColumn, "key-column", "", "`column` of a CSV that is the key")
 	f.StringSliceVar(&i.file.ValueColumns, "value-column", nil, "`columns` of a CSV that are the value")
 	f.StringVar(&i.prefix, "prefix", "", "put this `key` before the key of every row")
@@ -146,17 +156,12 @@ func (i *imports) run(cmd *cobra.Command, name string) error {
 		return err
 	}
 	p.summary()
-	if id := b.rows.Guessed(); id != "" {
-		fmt.Fprintf(cmd.ErrOrStderr(), "the keys are those of column %s, and the other columns are the value; "+
-			"--key-column and --value-column choose others\n", id)
-	}
-	if line := b.rows.Foreign(); line > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "line %d is the first that is not UTF-8; such text is taken byte for byte. "+
-			"If that is not meant, save the file as UTF-8 and import it again\n", line)
+	for _, note := range b.notes() {
+		cmd.PrintErrln(form.Printable(note))
 	}
 	if i.output == asJSON {
 		o := p.outcome()
-		o.Skipped, o.DryRun = i.skip, i.dryRun
+		o.Skipped, o.Repeated, o.Expired, o.DryRun = i.skip, b.seen.repeated, b.expired, i.dryRun
 		return i.print(cmd.OutOrStdout(), o, nil)
 	}
 	return nil
@@ -194,7 +199,7 @@ func (i *imports) check(name string) (prefix []byte, err error) {
 	if i.skip < 0 {
 		return nil, errors.Errorf("--skip is %d; it must be at least 0", i.skip)
 	}
-	i.file.Limit = i.limits.fileRow()
+	i.file.Limit, i.file.Expiring = i.limits.fileRow(), !i.ingest
 	return i.parseFlag("prefix", i.prefix)
 }
 
@@ -258,6 +263,9 @@ func (l rowLimits) check(r rowfile.Row) error {
 		if err := l.checkEmpty(); err != nil {
 			return err
 		}
+	}
+	if time.Until(r.Expires) > lease.MaxTTL && l.txn {
+		return errors.New("it expires in more than a year, which is the longest TTL of a transaction's key")
 	}
 	n, row := size(len(r.Key)), size(entry.OpSize(len(r.Key), len(r.Value)))
 	_, reserved := keyspace.ModeOf(r.Key)

@@ -36,17 +36,3 @@ func (k *kv) putWithLease(cmd *cobra.Command, key, value []byte, leaseID string)
 	_, err = k.apply(cmd, &kvclient.Request{Ops: []kvclient.Op{{Kind: kvclient.Put, Key: key, Value: value, Lease: id}}})
 	return err
 }
-
-// warnOfLeases warns that an export makes keys permanent, if its keyspace has leases or TTLs of transactions.
-func (e *export) warnOfLeases(ctx context.Context, cmd *cobra.Command, data records) {
-	if _, txn := data.(*txnRecords); !txn {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, e.timeout)
-	defer cancel()
-	all := lease.Everything()
-	rows, _, _ := data.page(ctx, &pages{Range: all, keysOnly: true}, 1) // it is only a hint
-	if len(rows) > 0 {
-		warnOf(cmd, "the file has no leases and no TTLs, so keys that expire here are permanent after an import")
-	}
-}

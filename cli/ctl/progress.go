@@ -108,11 +108,15 @@ func (p *progress) String() string {
 
 // outcome is the answer of export and import with -o json.
 type outcome struct {
-	Rows    int64   `json:"rows"`
-	Bytes   int64   `json:"bytes"`
-	Skipped int64   `json:"skipped,omitempty"`
-	DryRun  bool    `json:"dry_run,omitempty"`
-	Seconds float64 `json:"seconds"`
+	Rows    int64 `json:"rows"`
+	Bytes   int64 `json:"bytes"`
+	Skipped int64 `json:"skipped,omitempty"`
+	// Repeated rows have the key of an earlier row. Expired rows were left out, and so were Leased keys.
+	Repeated int64   `json:"repeated,omitempty"`
+	Expired  int64   `json:"expired,omitempty"`
+	Leased   int64   `json:"leased,omitempty"`
+	DryRun   bool    `json:"dry_run,omitempty"`
+	Seconds  float64 `json:"seconds"`
 }
 
 func (p *progress) outcome() outcome {

@@ -5,11 +5,16 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/tikv/client-go/v2/oracle"
+
+	"github.com/shoal-kv/shoal/cli/rowfile"
 	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/client/lease"
 	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
@@ -139,15 +144,63 @@ func (t *txnRecords) put(ctx context.Context, key, value []byte, ttl uint64) err
 		}
 		return withoutAdvice(ctx, err)
 	}
-	return t.putAll(ctx, [][]byte{key}, [][]byte{value})
+	return t.commit(ctx, []keyclient.Write{{Key: key, Value: value}}, nil)
 }
 
-func (t *txnRecords) putAll(ctx context.Context, keys, values [][]byte) error {
-	writes := make([]keyclient.Write, len(keys))
-	for i, key := range keys {
-		writes[i] = keyclient.Write{Key: key, Value: values[i]}
+func (t *txnRecords) putAll(ctx context.Context, rows []rowfile.Row) error {
+	var writes []keyclient.Write
+	var expiring []lease.Put
+	written := make(map[string]bool, len(rows))
+	for _, row := range slices.Backward(rows) {
+		if written[string(row.Key)] {
+			continue
+		}
+		written[string(row.Key)] = true
+		writes = append(writes, keyclient.Write{Key: row.Key, Value: row.Value})
+		if !row.Expires.IsZero() {
+			expiring = append(expiring, lease.Put{Key: row.Key, Value: row.Value, Deadline: oracle.GoTimeToTS(row.Expires)})
+		}
 	}
-	return t.commit(ctx, writes)
+	return t.commit(ctx, writes, expiring)
+}
+
+func (t *txnRecords) mayExpire(ctx context.Context, r keyrange.Range, timeout time.Duration) (bool, error) {
+	for p := (pages{records: t, Range: lease.Bindings()}); !p.done; {
+		limited, cancel := context.WithTimeout(ctx, timeout)
+		keys, values, err := p.next(limited, longestPage)
+		cancel()
+		if err != nil {
+			return false, err
+		}
+		for i, key := range keys {
+			if bound := lease.BoundKey(lease.Row{Key: key, Value: values[i]}); bound != nil && r.Contains(bound) {
+				return true, nil
+			}
+		}
+	}
+	return false, nil
+}
+
+func (t *txnRecords) withDeadlines(ctx context.Context, rows []rowfile.Row) (kept []rowfile.Row, leased int, _ error) {
+	keys := make([][]byte, len(rows))
+	for i, row := range rows {
+		keys[i] = row.Key
+	}
+	ends, err := lease.Begin(t.kv.LeaseStore(), t.at).Expiries(ctx, keys)
+	if err != nil {
+		return nil, 0, withoutAdvice(ctx, err)
+	}
+	for _, row := range rows {
+		switch end := ends[string(row.Key)]; {
+		case end.Lease != 0:
+			leased++
+			continue
+		case end.Deadline != 0:
+			row.Expires = oracle.GetTimeFromTS(end.Deadline)
+		}
+		kept = append(kept, row)
+	}
+	return kept, leased, nil
 }
 
 func (t *txnRecords) del(ctx context.Context, keys [][]byte) error {
@@ -155,7 +208,7 @@ func (t *txnRecords) del(ctx context.Context, keys [][]byte) error {
 	for i, key := range keys {
 		writes[i] = keyclient.Write{Op: atomicpb.Delete, Key: key}
 	}
-	return t.commit(ctx, writes)
+	return t.commit(ctx, writes, nil)
 }
 
 // delRange deletes page by page, each in a transaction, so that older snapshots keep the keys.
@@ -181,12 +234,15 @@ const retryPause = 50 * time.Millisecond
 
 // commit applies writes in one transaction; of several writes to one key, the last one remains. The writes
 // must not depend on any read, because commit repeats them after a conflict, and while the disks are full.
-func (t *txnRecords) commit(ctx context.Context, writes []keyclient.Write) error {
+func (t *txnRecords) commit(ctx context.Context, writes []keyclient.Write, expiring []lease.Put) error {
 	for repeated := false; ; repeated = true {
 		txn := t.kv.Keys().BeginWith(keyclient.Terms{})
 		for _, w := range writes {
 			w.Key = bytes.Clone(w.Key) // the commit may use the keys after its return
 			_ = txn.Write(w)           // the commit reports it
+		}
+		if len(expiring) > 0 {
+			_ = txn.Fail(t.kv.Expire(ctx, txn, expiring)) // the commit reports it
 		}
 		_, err := txn.Commit(ctx, repeated)
 		if err == nil && len(writes) > 0 || errcode.Of(err) == errcode.Undetermined {

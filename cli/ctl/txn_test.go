@@ -111,7 +111,9 @@ func (c txnCluster) repeatsAndKeeps(t *testing.T) {
 	for range 4 { // they are too large for one request, so they commit in two phases, and conflict
 		rivals.Go(func() {
 			large := make([]byte, 300<<10)
-			assert.NoError(t, r.putAll(t.Context(), [][]byte{again, []byte("again large"), again}, [][]byte{large, large, []byte("own")}))
+			assert.NoError(t, r.putAll(t.Context(), []rowfile.Row{
+				{Key: again, Value: large}, {Key: []byte("again large"), Value: large}, {Key: again, Value: []byte("own")},
+			}))
 		})
 	}
 	rivals.Wait()

@@ -1,117 +1,126 @@
 package rowfile
 
 import (
+	"bufio"
+	"encoding/csv"
 	stderrors "errors"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/pingcap/errors"
-
-	"github.com/shoal-kv/shoal/internal/files"
 )
 
 type csvReader struct {
-	opts      Options
-	records   *records
-	table     *table // set once the header is read
-	row, line int
-	foreign   int   // see Reader
-	err       error // the reason for the end
-}
+	src  io.Reader
+	opts Options
+	// These are set once the header is read. above is the number of lines up to its end.
+	table   *table
+	dialect dialect
+	input   *bounded
+	records *csv.Reader
+	above   int
 
-func newCSVReader(r io.Reader, opts Options) *csvReader {
-	if opts.Delimiter == 0 {
-		opts.Delimiter = Comma
-	}
-	return &csvReader{opts: opts, records: newRecords(files.Text(r), byte(opts.Delimiter), opts.Limit), row: -1}
+	row, line int
+	notes     []string
+	repeated  bool  // a header has appeared again
+	err       error // the reason for the end
 }
 
 func (c *csvReader) Line() int { return c.line }
 
-func (c *csvReader) Foreign() int { return c.foreign }
+func (c *csvReader) Notes() []string { return c.notes }
 
-func (c *csvReader) Guessed() string {
-	if c.table == nil {
-		return ""
-	}
-	return c.table.guessed
-}
-
-func (c *csvReader) Next() (Row, error) {
-	if c.row < 0 && c.err == nil {
-		if err := c.readHeader(); err != nil {
-			_ = c.fail(err)
-		}
+func (c *csvReader) Next() (row Row, err error) {
+	if c.table == nil && c.err == nil {
+		c.err = c.readHeader()
 	}
 	if c.err != nil {
 		return Row{}, c.err
 	}
+	c.row++
 	record, err := c.read()
-	if err != nil {
-		return Row{}, c.fail(err)
+	if err == nil {
+		row, err = c.table.row(record)
 	}
-	row, err := c.table.row(record)
-	if err != nil {
-		return Row{}, c.fail(err)
+	if c.err = err; err != nil && err != io.EOF {
+		c.err = &RowError{Row: c.row, Line: c.line, Err: err}
 	}
-	if c.foreign == 0 && slices.ContainsFunc(record, func(field string) bool { return !utf8.ValidString(field) }) {
-		c.foreign = c.line
-	}
-	return row, nil
+	return row, c.err
 }
 
-// read returns the next record that is not empty.
+func (c *csvReader) readHeader() (err error) {
+	search := headerSearch{r: bufio.NewReader(c.src), opts: c.opts, room: min(c.opts.Limit, longestHeader)}
+	if c.table, c.dialect, err = search.find(); err != nil {
+		return err
+	}
+	c.input = &bounded{r: search.r, delimiter: byte(c.dialect.delimiter), limit: c.opts.Limit, loneCR: search.loneCR}
+	c.records, c.above, c.notes = c.dialect.reader(c.input), search.lines, c.table.notes
+	c.records.ReuseRecord = true
+	if len(search.titles) > 0 {
+		c.notes = append(c.notes, fmt.Sprintf("the header is line %d, and the lines above it are no rows", c.above))
+	}
+	return nil
+}
+
+// read returns the next record that is a row.
 func (c *csvReader) read() ([]string, error) {
-	c.row++
 	for {
-		record, err := c.records.next()
-		c.line = c.records.first
-		if err != nil || !c.isEmpty(record) {
-			return record, err
+		record, err := c.records.Read()
+		if wrong, ok := stderrors.AsType[*csv.ParseError](err); ok {
+			c.line = c.above + wrong.StartLine
+			return nil, explain(err)
+		}
+		if err != nil {
+			c.line = c.above + c.input.before + 1
+			return nil, err
+		}
+		line, _ := c.records.FieldPos(0)
+		c.line = c.above + line
+		if slices.ContainsFunc(record, func(field string) bool { return !utf8.ValidString(field) }) {
+			return nil, errNotUTF8
+		}
+		for i := 0; c.dialect.padded && i < len(record); i++ {
+			record[i] = strings.TrimRight(record[i], " ")
+		}
+		if !c.isEmpty(record) && !c.adoptHeader(record) {
+			return record, nil
 		}
 	}
 }
 
-// isEmpty reports whether a row has only delimiters, as spreadsheets write an empty row, or only spaces.
+// isEmpty reports whether a line has only delimiters, as spreadsheets write an empty row, blanks or a
+// comment.
 func (c *csvReader) isEmpty(record []string) bool {
-	if len(record) == 1 && (c.table == nil || c.table.width > 1) {
-		return strings.TrimSpace(record[0]) == ""
+	if len(record) == 1 && c.table.width > 1 {
+		return strings.TrimSpace(record[0]) == "" || isComment(record[0])
 	}
 	return !slices.ContainsFunc(record, func(field string) bool { return field != "" })
 }
 
-// fail stores the reason for the end.
-func (c *csvReader) fail(err error) error {
-	c.err = err
-	if !stderrors.Is(err, io.EOF) {
-		c.err = &RowError{Row: c.row, Line: max(c.line, 1), Err: err}
+// adoptHeader reports whether a record is the header of a further file that was joined to this one. Its
+// order of columns and its forms then apply to the following rows.
+func (c *csvReader) adoptHeader(record []string) bool {
+	t := c.table.repeatedBy(record, c.opts)
+	if t == nil {
+		return false
 	}
-	return c.err
+	if !c.repeated {
+		c.notes = append(c.notes, fmt.Sprintf("line %d repeats the header, and such lines are no rows", c.line))
+	}
+	c.table, c.repeated = t, true
+	return true
 }
 
-func (c *csvReader) readHeader() error {
-	first := c.records.peekLine()
-	c.records.loneCR = strings.Contains(first, "\r") // old Macintosh programs end lines with CR
-	if d, ok := announced(first); ok {
-		c.records.delimiter = byte(d)
-		if _, err := c.records.next(); err != nil {
-			return err
-		}
-		first = c.records.peekLine()
+// explain replaces an error of package csv by one that says what to do.
+func explain(err error) error {
+	switch {
+	case stderrors.Is(err, csv.ErrBareQuote):
+		return errors.New(`a " stands in a field that does not begin with one; write it "with ""quotes"" around it"`)
+	case stderrors.Is(err, csv.ErrQuote):
+		return errors.New(`a closing " is missing, or something follows it; a quote within quotes is written ""`)
 	}
-	if other, ok := otherDelimiter(first, Delimiter(c.records.delimiter)); ok {
-		c.row = 0
-		return errors.Errorf("the columns are divided by a %s: say --delimiter %s", &other, &other)
-	}
-	header, err := c.read()
-	if stderrors.Is(err, io.EOF) {
-		return errors.New("the file is empty; a CSV begins with key,value, or with the names of its columns")
-	}
-	if err != nil {
-		return err
-	}
-	c.table, err = newTable(header, c.opts)
 	return err
 }

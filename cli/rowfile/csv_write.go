@@ -1,6 +1,7 @@
 package rowfile
 
 import (
+	"cmp"
 	"encoding/csv"
 	"fmt"
 	"io"
@@ -15,16 +16,21 @@ import (
 type csvWriter struct {
 	w        *csv.Writer
 	encoding form.Form
-	record   [2]string
+	expiring bool
 }
 
-func newCSVWriter(w io.Writer, encoding form.Form) (*csvWriter, error) {
-	c := &csvWriter{w: csv.NewWriter(w), encoding: encoding}
-	header := []string{keyColumn + ":" + string(encoding), valueColumn + ":" + string(encoding)}
+func newCSVWriter(w io.Writer, l Layout) (*csvWriter, error) {
+	c := &csvWriter{w: csv.NewWriter(w), encoding: l.Encoding, expiring: l.Expiring}
+	c.w.Comma = rune(cmp.Or(l.Delimiter, ','))
+	header := []string{keyColumn + ":" + string(l.Encoding), valueColumn + ":" + string(l.Encoding)}
+	if l.Expiring {
+		header = append(header, expiresTitle)
+	}
 	return c, errors.Trace(c.w.Write(header))
 }
 
 func (c *csvWriter) Write(row Row) error {
+	record := make([]string, 2, 3)
 	for i, b := range [][]byte{row.Key, row.Value} {
 		word, err := c.encoding.Encode(b)
 		if err != nil {
@@ -37,9 +43,18 @@ func (c *csvWriter) Write(row Row) error {
 		if c.encoding == form.Escaped {
 			word = inert(word)
 		}
-		c.record[i] = word
+		record[i] = word
 	}
-	return errors.Trace(c.w.Write(c.record[:]))
+	if namesForm(record[0]) && namesForm(record[1]) { // a reader would take the row for the header of a joined file
+		if c.encoding != form.Escaped {
+			return errors.Errorf("the row %q looks like a header; choose escaped, hex or base64", record)
+		}
+		record[0] = strings.ReplaceAll(record[0], ":", `\x3a`)
+	}
+	if c.expiring {
+		record = append(record, row.formatExpires())
+	}
+	return errors.Trace(c.w.Write(record))
 }
 
 func (c *csvWriter) Flush() error {

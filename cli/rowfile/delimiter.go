@@ -9,9 +9,6 @@ import (
 // Delimiter separates the columns of a CSV. As a flag it is the character or its name.
 type Delimiter byte
 
-// Comma is the default. Spreadsheets use another delimiter in countries that write a comma in numbers.
-const Comma Delimiter = ','
-
 // Delimiters are the possible values of a flag that takes a delimiter.
 var Delimiters = []string{"comma", "semicolon", "tab", "pipe"}
 
@@ -44,16 +41,4 @@ func (d *Delimiter) Type() string { return "delimiter" }
 func announced(line string) (d Delimiter, ok bool) {
 	sep, ok := strings.CutPrefix(line, "sep=")
 	return d, ok && len(sep) == 1 && d.Set(sep) == nil
-}
-
-// otherDelimiter finds the delimiter of a header that does not contain d.
-func otherDelimiter(header string, d Delimiter) (other Delimiter, ok bool) {
-	if strings.IndexByte(header, byte(d)) >= 0 {
-		return 0, false
-	}
-	i := strings.IndexAny(header, delimiters)
-	if i < 0 {
-		return 0, false
-	}
-	return Delimiter(header[i]), true
 }

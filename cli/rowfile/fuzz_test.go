@@ -26,7 +26,7 @@ func FuzzRows(f *testing.F) {
 		rows := readRows(NewReader(bytes.NewReader([]byte(text)), opts))
 		for _, format := range []Format{CSV, NDJSON} {
 			var file bytes.Buffer
-			w, err := NewWriter(&file, format, form.Escaped)
+			w, err := NewWriter(&file, Layout{Format: format, Encoding: form.Escaped})
 			require.NoError(t, err)
 			for _, row := range rows {
 				require.NoError(t, w.Write(row))
@@ -48,6 +48,6 @@ func readRows(r Reader) (rows []Row) {
 		if len(row.Key) == 0 {
 			continue
 		}
-		rows = append(rows, Row{append([]byte{}, row.Key...), append([]byte{}, row.Value...)})
+		rows = append(rows, Row{Key: append([]byte{}, row.Key...), Value: append([]byte{}, row.Value...)})
 	}
 }

@@ -6,10 +6,10 @@ import (
 	"encoding/json"
 	stderrors "errors"
 	"io"
+	"unicode/utf8"
 
 	"github.com/pingcap/errors"
 
-	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/internal/form"
 )
 
@@ -19,6 +19,7 @@ type line struct {
 	Key      *string `json:"key"`
 	Value    *string `json:"value"`
 	Encoding string  `json:"encoding,omitempty"`
+	Expires  string  `json:"expires,omitempty"`
 	// Spool is the reason why a spool did not write the row (package spool/queue). It has no effect.
 	Spool json.RawMessage `json:"spool,omitempty"`
 }
@@ -45,30 +46,28 @@ func (n *ndjsonWriter) Write(row Row) error {
 	if err != nil {
 		return err
 	}
-	return errors.Trace(n.enc.Encode(line{Key: &key, Value: &value, Encoding: string(n.encoding)}))
+	l := line{Key: &key, Value: &value, Encoding: string(n.encoding), Expires: row.formatExpires()}
+	return errors.Trace(n.enc.Encode(l))
 }
 
 func (n *ndjsonWriter) Flush() error { return errors.Trace(n.w.Flush()) }
 
 type ndjsonReader struct {
 	s           *bufio.Scanner
-	plain       form.Form
-	limit       int
+	opts        Options
 	row, lineNo int
 	err         error // the reason for the end
 }
 
-func newNDJSONReader(r io.Reader, plain form.Form, limit int) *ndjsonReader {
-	n := &ndjsonReader{s: bufio.NewScanner(files.Text(r)), plain: plain, limit: limit}
-	n.s.Buffer(nil, limit)
+func newNDJSONReader(r io.Reader, opts Options) *ndjsonReader {
+	n := &ndjsonReader{s: bufio.NewScanner(r), opts: opts}
+	n.s.Buffer(nil, opts.Limit)
 	return n
 }
 
 func (n *ndjsonReader) Line() int { return n.lineNo }
 
-func (n *ndjsonReader) Foreign() int { return 0 } // such a line is an error
-
-func (n *ndjsonReader) Guessed() string { return "" }
+func (n *ndjsonReader) Notes() []string { return nil }
 
 func (n *ndjsonReader) Next() (Row, error) {
 	if n.err != nil {
@@ -86,7 +85,7 @@ func (n *ndjsonReader) Next() (Row, error) {
 func (n *ndjsonReader) next() (Row, error) {
 	for n.s.Scan() {
 		n.lineNo++
-		if text := bytes.TrimSpace(n.s.Bytes()); len(text) > 0 {
+		if text := bytes.TrimSpace(bytes.TrimPrefix(n.s.Bytes(), []byte(orderMark))); len(text) > 0 {
 			n.row++
 			return n.parse(text)
 		}
@@ -97,12 +96,15 @@ func (n *ndjsonReader) next() (Row, error) {
 	}
 	n.row, n.lineNo = n.row+1, n.lineNo+1
 	if stderrors.Is(err, bufio.ErrTooLong) {
-		err = tooLong(n.limit)
+		err = tooLong(n.opts.Limit)
 	}
 	return Row{}, err
 }
 
 func (n *ndjsonReader) parse(text []byte) (row Row, err error) {
+	if !utf8.Valid(text) || bytes.IndexByte(text, 0) >= 0 {
+		return row, errNotUTF8
+	}
 	if err := form.CheckJSON(text); err != nil {
 		return row, err
 	}
@@ -124,11 +126,14 @@ func (n *ndjsonReader) parse(text []byte) (row Row, err error) {
 	if l.Key == nil || l.Value == nil {
 		return row, errors.New(`"key" or "value" is missing`)
 	}
-	f := n.plain
+	f := n.opts.Plain
 	if l.Encoding != "" {
 		if err := f.Set(l.Encoding); err != nil {
 			return row, errors.Annotatef(err, "encoding is %q", form.Shorten(l.Encoding))
 		}
+	}
+	if row.Expires, err = parseExpires(l.Expires, n.opts.Expiring); err != nil {
+		return row, err
 	}
 	if row.Key, err = f.Parse(*l.Key); err != nil {
 		return row, errors.Annotate(err, "key")

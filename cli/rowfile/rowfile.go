@@ -7,7 +7,8 @@
 // columns to use. Reading is strict: if a row would lose or change data, the reader returns an error with the
 // row and the line.
 //
-// Reader and writer hold one row at a time; the caller sets the maximum size of a row.
+// Package encoding/csv parses a CSV. This package finds its header and delimiter (header.go), and selects the
+// columns (table.go). Reader and writer hold one row at a time; the caller sets the maximum size of a row.
 package rowfile
 
 import (
@@ -15,6 +16,7 @@ import (
 	"io"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/pingcap/errors"
 
@@ -22,7 +24,38 @@ import (
 )
 
 // Row is one key with its value.
-type Row struct{ Key, Value []byte }
+type Row struct {
+	Key, Value []byte
+	// Expires is zero for a permanent key.
+	Expires time.Time
+}
+
+// expiresLayout is the form of Row.Expires in a file.
+const expiresLayout = "2006-01-02T15:04:05.999Z07:00"
+
+// formatExpires returns "" for a permanent key.
+func (r Row) formatExpires() string {
+	if r.Expires.IsZero() {
+		return ""
+	}
+	return r.Expires.UTC().Format(expiresLayout)
+}
+
+// parseExpires is the inverse of formatExpires. allowed is Options.Expiring.
+func parseExpires(word string, allowed bool) (time.Time, error) {
+	if word == "" {
+		return time.Time{}, nil
+	}
+	if !allowed {
+		return time.Time{}, errors.New("its key expires, and would be permanent here: `shoal ctl kv import` " +
+			"without --ingest keeps the deadline")
+	}
+	at, err := time.Parse(time.RFC3339, word)
+	if err != nil || at.Unix() <= 0 {
+		return at, errors.Errorf("expires is %q; it must be a time such as 2030-01-31T14:59:00Z", form.Shorten(word))
+	}
+	return at, nil
+}
 
 // Format is a file format.
 type Format string
@@ -38,7 +71,7 @@ const (
 var Formats = []string{string(CSV), string(NDJSON)}
 
 // Extensions are the endings of file names, without the dot, that FormatOf knows.
-var Extensions = []string{"csv", "ndjson", "jsonl"}
+var Extensions = []string{"csv", "tsv", "ndjson", "jsonl"}
 
 // String implements pflag.Value, as do Set and Type.
 func (f *Format) String() string { return string(*f) }
@@ -59,7 +92,7 @@ func (f *Format) Type() string { return "format" }
 // FormatOf returns a file's format by its name; ok is false if the extension is unknown.
 func FormatOf(name string) (f Format, ok bool) {
 	switch strings.ToLower(filepath.Ext(name)) {
-	case ".csv":
+	case ".csv", ".tsv":
 		return CSV, true
 	case ".ndjson", ".jsonl":
 		return NDJSON, true
@@ -73,25 +106,31 @@ type Writer interface {
 	Flush() error
 }
 
+// Layout describes a file to write.
+type Layout struct {
+	Format   Format
+	Encoding form.Form
+	// Delimiter is that of a CSV; 0 means a comma.
+	Delimiter Delimiter
+	// Expiring gives a CSV a third column. Without it, no row may expire.
+	Expiring bool
+}
+
 // NewWriter begins a file.
-func NewWriter(w io.Writer, f Format, encoding form.Form) (Writer, error) {
-	if f == CSV {
-		return newCSVWriter(w, encoding)
+func NewWriter(w io.Writer, l Layout) (Writer, error) {
+	if l.Format == CSV {
+		return newCSVWriter(w, l)
 	}
-	return newNDJSONWriter(w, encoding), nil
+	return newNDJSONWriter(w, l.Encoding), nil
 }
 
 // Reader reads rows. Next returns io.EOF after the last row, and a *RowError for a wrong row; after an error
 // there are no more rows. The caller owns the row's bytes. Line is the line on which the last row began,
-// counted from 1. Foreign is the line of the first row that was read byte for byte although it is not UTF-8,
-// and 0 if there is none: the file may be in a code page that the user did not expect. Guessed is the column
-// of a CSV that was taken for the keys although neither the file nor the caller says so; empty if there is
-// none.
+// counted from 1. Notes are sentences about what the reader has assumed or left out so far.
 type Reader interface {
 	Next() (Row, error)
 	Line() int
-	Foreign() int
-	Guessed() string
+	Notes() []string
 }
 
 // Options describe what a file does not say itself.
@@ -100,13 +139,16 @@ type Options struct {
 	// Plain is the form of keys and values if the file names none.
 	Plain form.Form
 	// Limit is the maximum length of a row in the file, in bytes.
-	Limit int
+	Limit   int
+	Charset Charset
+	// Expiring accepts rows that expire. A caller that cannot let them expire must not get them.
+	Expiring bool
 
-	// The other options are for CSV. Delimiter is Comma if 0.
+	// The other options are for CSV. If Delimiter is 0, the header shows it.
 	Delimiter Delimiter
 	// KeyColumn and ValueColumns name columns of any table. Several value columns become one JSON object;
-	// without ValueColumns, all columns except the key column do. Without a KeyColumn the table must have the
-	// columns key and value, or a column id, which is then the key.
+	// without ValueColumns, all columns except the key column do. Without a KeyColumn the table must have a
+	// column key or id, and a column value is then the value.
 	KeyColumn    string
 	ValueColumns []string
 }
@@ -114,9 +156,9 @@ type Options struct {
 // NewReader reads a file, which may be UTF-16 and may begin with a byte-order mark.
 func NewReader(r io.Reader, opts Options) Reader {
 	if opts.Format == CSV {
-		return newCSVReader(r, opts)
+		return &csvReader{src: opts.Charset.decode(r), opts: opts}
 	}
-	return newNDJSONReader(r, opts.Plain, opts.Limit)
+	return newNDJSONReader(opts.Charset.decode(r), opts)
 }
 
 // RowError describes what is wrong with a row.

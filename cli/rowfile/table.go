@@ -18,11 +18,20 @@ const (
 	valueColumn = "value"
 )
 
+// expiresTitle names the third column of an export with TTLs. It has its form in its name, so that no column
+// of another table is taken for it.
+const expiresTitle = "expires:rfc3339"
+
+// orderMark may begin each of several files that were joined.
+const orderMark = "\ufeff"
+
 // column is the index and form of a column.
 type column struct {
 	name  string
 	index int
 	form  form.Form
+	// stated is set if the title names the form.
+	stated bool
 }
 
 func (c *column) parse(record []string) ([]byte, error) {
@@ -32,32 +41,40 @@ func (c *column) parse(record []string) ([]byte, error) {
 
 // table determines which columns of a CSV are the key and the value.
 type table struct {
-	width  int
+	width  int // up to the last column with a name
 	key    column
 	values []column // several ones make a JSON object
-	// nameless are the columns without a name, which must not have values: spreadsheets add some at the end.
+	// expires is the index of the deadlines, or -1. expiring is Options.Expiring.
+	expires  int
+	expiring bool
+	// nameless are the columns without a name, which must not have values. The first column is not among them:
+	// programs number their rows there.
 	nameless []int
-	// guessed is the name of the key column if the caller did not name it.
-	guessed string
+	// names are those of the other columns, sorted and in lower case.
+	names []string
+	notes []string
 }
 
-func newTable(header []string, opts Options) (*table, error) {
-	t := &table{width: len(header)}
+func newTable(header []string, opts Options) (t *table, err error) {
+	t = &table{expires: -1, expiring: opts.Expiring}
 	var columns []column
 	for i, title := range header {
-		if title = strings.TrimSpace(title); title == "" { // as in "id, name"
+		switch title = strings.TrimSpace(strings.TrimPrefix(title, orderMark)); {
+		case title == expiresTitle:
+			t.expires, t.width = i, i+1
+		case title != "":
+			c := newColumn(title, i, opts.Plain)
+			columns, t.names, t.width = append(columns, c), append(t.names, strings.ToLower(c.name)), i+1
+		case i > 0:
 			t.nameless = append(t.nameless, i)
-		} else {
-			columns = append(columns, newColumn(title, i, opts.Plain))
 		}
 	}
+	slices.Sort(t.names)
 	if opts.KeyColumn == "" {
-		if t.guessed = idColumn(columns); t.guessed == "" {
-			return t, t.pair(columns)
+		if opts, err = t.choose(columns, opts); err != nil {
+			return nil, err
 		}
-		opts.KeyColumn = t.guessed
 	}
-	var err error
 	if t.key, err = findColumn(columns, opts.KeyColumn); err != nil {
 		return nil, err
 	}
@@ -77,53 +94,76 @@ func newTable(header []string, opts Options) (*table, error) {
 	return t, nil
 }
 
-// idColumn returns the column named id, which is the key if no column is named key or value.
-func idColumn(columns []column) (id string) {
+// meaningful are names of columns that would change how a key or its value is stored.
+var meaningful = []string{"encoding", "ttl", "expires"}
+
+// choose completes options that name no columns.
+func (t *table) choose(columns []column, opts Options) (Options, error) {
+	has := func(name string) bool { return slices.Contains(t.names, name) }
+	var others []column
 	for _, c := range columns {
-		switch strings.ToLower(c.name) {
-		case keyColumn, valueColumn:
-			return ""
-		case "id":
-			id = c.name
+		name, encoding, bad := strings.Cut(c.name, ":")
+		if !strings.EqualFold(name, keyColumn) && !strings.EqualFold(name, valueColumn) {
+			others = append(others, c)
+		} else if bad {
+			return opts, errors.Annotatef(c.form.Set(encoding), "column %s is in form %q", name, form.Shorten(encoding))
 		}
 	}
-	return id
+	switch pair := has(keyColumn) && has(valueColumn); {
+	case pair && !slices.ContainsFunc(meaningful, has):
+		opts.KeyColumn, opts.ValueColumns = keyColumn, []string{valueColumn}
+		if len(others) > 0 {
+			t.note("only the columns key and value are imported, and not " + list(others))
+		}
+	case !pair && has(keyColumn) != has("id") && (!has(valueColumn) || len(columns) == 2):
+		if opts.KeyColumn = "id"; has(keyColumn) {
+			opts.KeyColumn = keyColumn
+		}
+		t.note("the keys are those of column " + opts.KeyColumn + ", and the other columns are the value")
+	default:
+		example := append(columns, column{name: "NAME"})[0]
+		return opts, errors.Errorf("the columns are %s; the header must be key,value or key:FORM,value:FORM, "+
+			"or --key-column and --value-column must say which columns are meant, such as --key-column %s",
+			list(columns), form.Shorten(example.name))
+	}
+	return opts, nil
 }
+
+func (t *table) note(choice string) {
+	t.notes = append(t.notes, choice+"; --key-column and --value-column choose others")
+}
+
+// repeatedBy returns the table of a record that has this table's names, or nil. If this header names its
+// forms, as that of an export does, the record must do so too: the export may have the key "key" with the
+// value "value".
+func (t *table) repeatedBy(record []string, opts Options) *table {
+	namesKey := func(field string) bool {
+		name, _, _ := strings.Cut(strings.TrimPrefix(field, orderMark), ":")
+		return strings.EqualFold(strings.TrimSpace(name), t.key.name)
+	}
+	if len(t.names) < 2 || !slices.ContainsFunc(record, namesKey) {
+		return nil
+	}
+	next, err := newTable(record, opts)
+	if err != nil || !slices.Equal(next.names, t.names) {
+		return nil
+	}
+	if t.key.stated && !next.key.stated || t.values[0].stated && !next.values[0].stated {
+		return nil
+	}
+	return next
+}
+
+// namesForm reports whether a field is a title with a form.
+func namesForm(field string) bool { return newColumn(strings.TrimSpace(field), 0, "").stated }
 
 // newColumn parses a column's title: its name, optionally followed by a colon and its form.
 func newColumn(title string, index int, plain form.Form) column {
 	c := column{name: title, index: index, form: plain}
 	if name, encoding, given := strings.Cut(title, ":"); given && c.form.Set(encoding) == nil {
-		c.name = name
+		c.name, c.stated = name, true
 	}
 	return c
-}
-
-// pair selects the columns of a table of keys and values.
-func (t *table) pair(columns []column) error {
-	t.values = make([]column, 1)
-	found := 0
-	for _, c := range columns {
-		name, encoding, bad := strings.Cut(c.name, ":")
-		switch strings.ToLower(name) {
-		case keyColumn:
-			t.key, found = c, found|1
-		case valueColumn:
-			t.values[0], found = c, found|2
-		default:
-			continue
-		}
-		if bad {
-			return errors.Annotatef(c.form.Set(encoding), "column %s is in form %q", name, form.Shorten(encoding))
-		}
-	}
-	if len(columns) != 2 || found != 3 {
-		example := append(columns, column{name: "NAME"})[0]
-		return errors.Errorf("the columns are %s; the first line must be key,value or key:FORM,value:FORM, "+
-			"or --key-column and --value-column must say which columns are meant, such as --key-column %s",
-			list(columns), form.Shorten(example.name))
-	}
-	return nil
 }
 
 // findColumn returns the column with this name. It ignores case only if no name matches exactly.
@@ -160,12 +200,18 @@ func list(columns []column) string {
 
 // row converts a record.
 func (t *table) row(record []string) (row Row, err error) {
-	if len(record) != t.width {
+	if len(record) < t.width || len(t.nameless) == 0 && filled(record[t.width:]) > 0 {
 		return row, errors.Errorf("it has %d fields, and the header has %d", len(record), t.width)
 	}
-	for _, i := range t.nameless {
-		if record[i] != "" {
+	for i := range record {
+		_, nameless := slices.BinarySearch(t.nameless, i)
+		if (nameless || i >= t.width) && strings.TrimSpace(record[i]) != "" {
 			return row, errors.Errorf("it has %q in column %d, which has no name", form.Shorten(record[i]), i+1)
+		}
+	}
+	if t.expires >= 0 {
+		if row.Expires, err = parseExpires(record[t.expires], t.expiring); err != nil {
+			return row, err
 		}
 	}
 	if row.Key, err = t.key.parse(record); err != nil {
@@ -205,7 +251,7 @@ func (t *table) object(record []string) ([]byte, error) {
 // appendString appends a JSON string.
 func appendString(out []byte, s string) ([]byte, error) {
 	if !utf8.ValidString(s) {
-		return out, errors.Errorf("%q is not UTF-8, as JSON must be; save the file as UTF-8", form.Shorten(s))
+		return out, errors.Errorf("%q is not UTF-8, as JSON must be", form.Shorten(s))
 	}
 	var word bytes.Buffer
 	enc := json.NewEncoder(&word)

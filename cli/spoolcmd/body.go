@@ -126,16 +126,17 @@ func (b *body) explain(err error) *refusal {
 	}
 }
 
-var asParameters = strings.NewReplacer("say --delimiter ", "say ?delimiter=", "such as --key-column ",
+var asParameters = strings.NewReplacer("say --charset ", "say ?charset=", "such as --key-column ",
 	"such as ?key-column=", "--key-column", "key-column", "--value-column", "value-column")
 
 // readRows parses the body of POST /write.
 func (b *body) readRows(opts rowfile.Options) (rows []spool.Row, _ *refusal) {
 	for reader := rowfile.NewReader(b, opts); ; {
-		row, err := reader.Next()
+		read, err := reader.Next()
+		row := spool.Row{Key: read.Key, Value: read.Value}
 		switch {
 		case err == nil:
-			err = b.add(spool.Row(row))
+			err = b.add(row)
 		case err == io.EOF && len(rows) == 0:
 			err = errors.New(`there are no rows; a line is {"key":"…","value":"…"}`)
 		case err == io.EOF:
@@ -144,7 +145,7 @@ func (b *body) readRows(opts rowfile.Options) (rows []spool.Row, _ *refusal) {
 		if err != nil {
 			return nil, b.explain(err)
 		}
-		rows = append(rows, spool.Row(row))
+		rows = append(rows, row)
 	}
 }
 

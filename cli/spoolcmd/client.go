@@ -283,7 +283,7 @@ type writer struct {
 }
 
 func writeCommand() *cobra.Command {
-	w := writer{file: rowfile.Options{Plain: form.Text, Delimiter: rowfile.Comma, Limit: largestBody}}
+	w := writer{file: rowfile.Options{Plain: form.Text, Limit: largestBody}}
 	cmd := &cobra.Command{
 		Use:   "write FILE",
 		Short: "Send the rows of a file or a pipe to a spool",
@@ -307,7 +307,8 @@ rows are written.`,
 	w.flags(cmd)
 	f.StringVar(&w.consistency, "consistency", string(spool.Quorum), "what to wait for: `level` any, quorum or all")
 	f.Var(&w.file.Format, "format", "what FILE is: csv or ndjson; by its name if not given")
-	f.Var(&w.file.Delimiter, "delimiter", "what divides the columns of a CSV: comma, semicolon, tab or pipe")
+	f.Var(&w.file.Delimiter, "delimiter", "what divides the columns of a CSV: comma, semicolon, tab or pipe; by its header if not given")
+	f.Var(&w.file.Charset, "charset", "character set of FILE, such as windows-1252; UTF-8 if not given")
 	f.StringVar(&w.file.KeyColumn, "key-column", "", "`column` of a CSV that is the key")
 	f.StringSliceVar(&w.file.ValueColumns, "value-column", nil, "`columns` of a CSV that are the value")
 	f.Var(&w.file.Plain, "encoding", "how keys and values are written where the file does not say: escaped, hex, base64 or text")
@@ -360,9 +361,13 @@ func (w *writer) run(cmd *cobra.Command, name string) error {
 	}
 	ctx, stop := interruptible(cmd)
 	defer stop()
-	total, err := w.send(ctx, cmd, rowsOf(ctx, rowfile.NewReader(src, w.file)))
+	rows := rowfile.NewReader(src, w.file)
+	total, err := w.send(ctx, cmd, rowsOf(ctx, rows))
 	if err != nil {
 		return errors.Errorf("%v\n%v; the first row that is not is row %d", err, total, total.Committed+total.Kept+1)
+	}
+	for _, note := range rows.Notes() {
+		cmd.PrintErrln(form.Printable(note))
 	}
 	if w.output == "json" {
 		return json.NewEncoder(cmd.OutOrStdout()).Encode(total)
@@ -433,7 +438,7 @@ func (w *writer) send(ctx context.Context, cmd *cobra.Command, rows <-chan read)
 		}
 		return nil
 	}
-	out, err := rowfile.NewWriter(&body, rowfile.NDJSON, form.Base64)
+	out, err := rowfile.NewWriter(&body, rowfile.Layout{Format: rowfile.NDJSON, Encoding: form.Base64})
 	if err != nil {
 		return total, err
 	}

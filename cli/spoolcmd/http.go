@@ -155,7 +155,7 @@ func explain(err error) (code int, advice string) {
 // parameters are those of POST /write. Except for consistency, they are flags of `shoal ctl kv import`.
 func parameters(r *http.Request) (level spool.Level, opts rowfile.Options, err error) {
 	level = spool.Quorum
-	opts = rowfile.Options{Format: rowfile.NDJSON, Plain: form.Text, Delimiter: rowfile.Comma, Limit: largestBody}
+	opts = rowfile.Options{Format: rowfile.NDJSON, Plain: form.Text, Limit: largestBody}
 	if kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); kind == "text/csv" {
 		opts.Format = rowfile.CSV
 	}
@@ -171,7 +171,7 @@ func parameters(r *http.Request) (level spool.Level, opts rowfile.Options, err e
 			}
 			return nil
 		},
-		"format": opts.Format.Set, "encoding": opts.Plain.Set, "delimiter": opts.Delimiter.Set,
+		"format": opts.Format.Set, "encoding": opts.Plain.Set, "delimiter": opts.Delimiter.Set, "charset": opts.Charset.Set,
 		"key-column":   func(v string) error { opts.KeyColumn = v; return nil },
 		"value-column": func(v string) error { opts.ValueColumns = strings.Split(v, ","); return nil },
 	}

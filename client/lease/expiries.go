@@ -1,6 +1,10 @@
 package lease
 
-import "context"
+import (
+	"context"
+
+	"github.com/shoal-kv/shoal/internal/keyrange"
+)
 
 // Expiry is the end of a key: either its lease, or the deadline of its TTL.
 type Expiry struct {
@@ -32,4 +36,15 @@ func (t *Txn) Expiries(ctx context.Context, keys [][]byte) (map[string]Expiry, e
 		}
 	}
 	return ends, nil
+}
+
+// Bindings returns the range that has a row for each key that may expire, in no order of these keys.
+func Bindings() keyrange.Range { return keyrange.Prefix(bindingKey("")) }
+
+// BoundKey returns the key that a row of Bindings is for, or nil if the row is malformed.
+func BoundKey(row Row) []byte {
+	if b := parseBinding(row); b != nil {
+		return b.key
+	}
+	return nil
 }

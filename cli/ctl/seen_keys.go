@@ -1,0 +1,29 @@
+package ctl
+
+import "hash/maphash"
+
+// mostSeen limits the memory of seenKeys to about 80 MiB.
+const mostSeen = 4 << 20
+
+// seenKeys counts the rows of a file that repeat a key. It finds a repetition of the previous row's key, and
+// of any of the first mostSeen keys. The zero value is ready.
+type seenKeys struct {
+	hashes   map[uint64]struct{}
+	last     uint64
+	repeated int64
+}
+
+var keySeed = maphash.MakeSeed()
+
+func (s *seenKeys) add(key []byte) {
+	if s.hashes == nil {
+		s.hashes = make(map[uint64]struct{})
+	}
+	hash := maphash.Bytes(keySeed, key)
+	if _, seen := s.hashes[hash]; seen || hash == s.last {
+		s.repeated++
+	} else if len(s.hashes) < mostSeen {
+		s.hashes[hash] = struct{}{}
+	}
+	s.last = hash
+}
