@@ -44,13 +44,17 @@ func (c *Client) RawTTL(ctx context.Context, key []byte) (ttl uint64, found bool
 }
 
 // RawWrite puts a raw key, or deletes it if the row has no value. With before, it does so only if the key
-// still has that value, and otherwise returns a Conflict. It repeats a request after a lost answer, so the
-// write may be applied twice.
+// still has that value, and otherwise returns a Conflict.
+//
+// It never repeats a request that may have arrived, but returns Undetermined. A second copy would replace
+// what another client has written after reading the first. That also holds for a swap, whose key may have got
+// its old value back.
 //
 // All writes take the key's latch (ForCas), or they could fall between the two steps of another client's
 // swap.
 func (c *Client) RawWrite(ctx context.Context, w Row, before *Row, ttl uint64) (err error) {
 	o, key := c.begin(ctx), c.full(w.Key)
+	o.once = true
 	switch {
 	case before != nil:
 		err = o.swap(key, before.Value, w.Value, ttl)
@@ -63,8 +67,9 @@ func (c *Client) RawWrite(ctx context.Context, w Row, before *Row, ttl uint64) (
 			return &kvrpcpb.RawPutRequest{Context: to, Key: key, Value: w.Value, Ttl: ttl, ForCas: true}
 		})
 	}
-	if err != nil && o.lost { // also after a mismatch, which the first swap may have caused
-		return errcode.Errorf(errcode.Undetermined, "the write has had no answer, and may be applied now or later (%v)", err)
+	if err == errLost {
+		return errcode.Errorf(errcode.Undetermined, "the write has had no answer, and may be applied now or later (%v): "+
+			"read the key before you repeat it", o.why)
 	}
 	return err
 }
@@ -77,7 +82,8 @@ func (o *operation) swap(key, old, value []byte, ttl uint64) error {
 		}
 	})
 	if resp.GetError() != "" && errcode.Of(err) == errcode.Unavailable {
-		o.lost = true // a store reports its own doubt about a swap as text, so that no client repeats it
+		o.why = err // a store reports its own doubt about a swap as text, so that no client repeats it
+		return errLost
 	}
 	if err == nil && !resp.Succeed {
 		return &errcode.Error{Code: errcode.Conflict, Text: "the key has another value", Key: o.user(key), RolledBack: true}
