@@ -20,7 +20,7 @@
 //	[16]byte, a UUID              [16]byte
 //
 // Pack also accepts types that are defined as one of these. Other languages can read a string only if it is
-// UTF-8.
+// UTF-8. All NaNs of a type make the same key, which follows that of +Inf. Unpack reads each NaN.
 package tuple
 
 import (
@@ -42,6 +42,9 @@ const (
 	// escape follows a zero that does not end a string or a nested tuple.
 	escape = 0xff
 )
+
+// The bits of each NaN in a key. The sign and the payload of a NaN depend on the language and the processor.
+const nan32, nan64 = 0x7fc00000, 0x7ff8000000000000
 
 // Pack returns the key of a tuple. Keys can be joined: Pack(a) followed by Pack(b) is Pack(a, b). It panics
 // at an element of another type, and at an integer of more than 255 bytes.
@@ -75,6 +78,10 @@ func appendElement(key []byte, e any) []byte {
 		return appendInteger(key, bigEndian(uint64(v.Int())), false)
 	case v.CanUint():
 		return appendInteger(key, bigEndian(v.Uint()), false)
+	case v.Kind() == reflect.Float32 && math.IsNaN(v.Float()):
+		return appendFloat(append(key, float32Code), bigEndian(nan32)[4:])
+	case v.Kind() == reflect.Float64 && math.IsNaN(v.Float()):
+		return appendFloat(append(key, float64Code), bigEndian(nan64))
 	case v.Kind() == reflect.Float32:
 		return appendFloat(append(key, float32Code), bigEndian(uint64(math.Float32bits(as[float32](v))))[4:])
 	case v.Kind() == reflect.Float64:

@@ -85,6 +85,8 @@ func TestTheVectors(t *testing.T) {
 			Hex   string
 			Tuple []vector
 		}
+		// NaNs has the keys of NaNs that other encoders make, by the key that Pack makes of them.
+		NaNs      map[string][]string
 		Malformed []string
 	}
 	text, err := os.ReadFile("testdata/vectors.json")
@@ -98,6 +100,14 @@ func TestTheVectors(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, elements, unpacked)
 		require.True(t, i == 0 || file.Ordered[i-1].Hex < v.Hex)
+	}
+	require.NotEmpty(t, file.NaNs)
+	for want, keys := range file.NaNs {
+		for _, key := range keys {
+			unpacked, err := Unpack(unhex(t, key))
+			require.NoError(t, err)
+			require.Equal(t, want, hex.EncodeToString(Pack(unpacked...)))
+		}
 	}
 	for _, key := range file.Malformed {
 		_, err := Unpack(unhex(t, key))

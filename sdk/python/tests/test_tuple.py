@@ -31,6 +31,8 @@ class Tuples(unittest.TestCase):
             self.assertEqual(pack(*elements), key)
             self.assertEqual(pack(*unpack(key)), key)
             self.assertEqual(repr(unpack(key)), repr(elements))
+        for want, keys in VECTORS["nans"].items():
+            self.assertEqual({pack(*unpack(bytes.fromhex(key))).hex() for key in keys}, {want})
         for text in VECTORS["malformed"]:
             with self.assertRaises(shoal.InvalidError, msg=text):
                 unpack(bytes.fromhex(text))

@@ -1,5 +1,5 @@
 // Tuples as keys, in FoundationDB's format. The order of the bytes is the order of the tuples, and the packages for Go
-// and Python produce the same bytes.
+// and Python produce the same bytes. All NaNs of a type make the same key.
 
 import { isUtf8 } from "node:buffer";
 import { InvalidError } from "./errors.js";
@@ -92,8 +92,14 @@ function packInteger(n: number | bigint): number[] {
 }
 
 function packFloat(x: number, short: boolean): number[] {
+  if (typeof x !== "number") throw new InvalidError(`the value of a float is a number, not ${typeof x}`);
+  if (short && Number.isFinite(x) && !Number.isFinite(Math.fround(x))) {
+    throw new InvalidError(`${x} does not fit into a Float32`);
+  }
   const bits = Buffer.alloc(short ? 4 : 8);
-  if (short) bits.writeFloatBE(x);
+  // The sign and the payload of a NaN depend on the language and the processor.
+  if (Number.isNaN(x)) bits.writeUInt16BE(short ? 0x7fc0 : 0x7ff8);
+  else if (short) bits.writeFloatBE(x);
   else bits.writeDoubleBE(x);
   return [short ? FLOAT32 : FLOAT64, ...(bits[0]! & 0x80 ? invert(bits) : flipSign(bits))];
 }

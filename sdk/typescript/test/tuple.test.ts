@@ -5,6 +5,7 @@ import { InvalidError, tuple } from "../src/index.js";
 
 interface Vectors {
   ordered: { hex: string; tuple: object[] }[];
+  nans: Record<string, string[]>;
   malformed: string[];
 }
 
@@ -34,8 +35,13 @@ void test("the shared vectors", () => {
     assert.equal(tuple.pack(...parse(vector.tuple)).toString("hex"), vector.hex);
     assert.deepEqual(tuple.unpack(bytes(vector.hex)), parse(vector.tuple));
   }
+  for (const [want, keys] of Object.entries(vectors.nans)) {
+    for (const key of keys) assert.equal(tuple.pack(...tuple.unpack(bytes(key))).toString("hex"), want);
+  }
   for (const hex of vectors.malformed) assert.throws(() => tuple.unpack(bytes(hex)), InvalidError, hex);
-  for (const wrong of [1.5, 2 ** 53, undefined, {}]) assert.throws(() => tuple.pack(wrong as never), InvalidError);
+  for (const wrong of [1.5, 2 ** 53, undefined, {}, new tuple.Float32(1e39), new tuple.Float64(undefined as never)]) {
+    assert.throws(() => tuple.pack(wrong as never), InvalidError);
+  }
 });
 
 void test("keys sort as their tuples do", () => {

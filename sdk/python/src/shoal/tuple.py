@@ -4,9 +4,10 @@
     start, end = shoal.tuple.range("orders", "ann")
 
 Elements of different types sort as None, bytes, str, tuple, int, Float32, float, bool and UUID do in this sentence.
-The packages for Go and TypeScript produce the same bytes.
+The packages for Go and TypeScript produce the same bytes. All NaNs of a type make the same key.
 """
 
+import math
 import re
 import struct
 from typing import Any, TypeAlias
@@ -30,6 +31,8 @@ _FLOAT32, _FLOAT64, _FALSE, _TRUE, _UUID = 0x20, 0x21, 0x26, 0x27, 0x30
 # A zero byte ends a string or a nested tuple, unless it is escaped.
 _END, _ESCAPED, _UNESCAPED = b"\x00", b"\x00\xff", re.compile(b"\x00(?!\xff)")
 _MAX_DEPTH = 100
+# The sign and the payload of a NaN depend on the language and the processor.
+_NAN = {_FLOAT32: bytes.fromhex("7fc00000"), _FLOAT64: bytes.fromhex("7ff8000000000000")}
 
 
 def pack(*elements: Element) -> bytes:
@@ -95,7 +98,7 @@ def _pack_integer(n: int) -> bytes:
 def _pack_float(x: float) -> bytes:
     code, layout = (_FLOAT32, ">f") if isinstance(x, Float32) else (_FLOAT64, ">d")
     try:
-        bits = struct.pack(layout, x)
+        bits = _NAN[code] if math.isnan(x) else struct.pack(layout, x)
     except OverflowError:
         raise InvalidError(f"{x} does not fit into a Float32") from None
     return bytes([code]) + (_invert(bits) if bits[0] & 0x80 else _flip_sign(bits))
