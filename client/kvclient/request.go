@@ -228,6 +228,15 @@ func CheckKey(key []byte) error {
 	return nil
 }
 
+// CheckBound returns an error for the bound of a range that is too long. A bound may have one byte more than
+// a key, so that a range can begin or end just after the longest key.
+func CheckBound(bound []byte) error {
+	if len(bound) > longestKey+1 {
+		return errcode.Errorf(errcode.TooLarge, "the bound of a range is longer than any key, whose limit is %d bytes", longestKey)
+	}
+	return nil
+}
+
 // uncommitted is the version of a row that the request has written, until its real version is known.
 const uncommitted = "?"
 

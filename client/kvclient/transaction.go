@@ -50,8 +50,8 @@ func (r *Request) validateTransaction(raw bool) error {
 		size += len(key)
 	}
 	for _, in := range t.Ranges {
-		if max(len(in.Start), len(in.End)) > longestKey+1 { // the range that ends with a key has one byte more
-			return errcode.Errorf(errcode.TooLarge, "the bound of a range is longer than any key, whose limit is %d bytes", longestKey)
+		if err := cmp.Or(CheckBound(in.Start), CheckBound(in.End)); err != nil {
+			return err
 		}
 		size += len(in.Start) + len(in.End)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -142,6 +143,9 @@ func (c *call) open(n need) error {
 		return c.params.err
 	}
 	in, err := c.authorize(n)
+	if err == nil && in.keyspace != "" {
+		err = c.checkKeyspace(in)
+	}
 	if err != nil {
 		return err
 	}
@@ -153,6 +157,23 @@ func (c *call) open(n need) error {
 		c.client.writesReceipts.Store(true)
 	}
 	return err
+}
+
+// keyspaceHeader identifies a keyspace, because another tenant may get the name of a deleted one. A client
+// sends the value of its last success.
+const keyspaceHeader = "Shoal-Keyspace-Id"
+
+// checkKeyspace refuses a caller that has used another keyspace with the same name in this cluster. It serves
+// the caller of another cluster, because a restore gives the keyspaces new IDs.
+func (c *call) checkKeyspace(in space) error {
+	cluster := strconv.FormatUint(in.cluster, 10) + "."
+	id := cluster + strconv.FormatUint(uint64(in.id), 10)
+	if used := c.r.Header.Get(keyspaceHeader); used != id && strings.HasPrefix(used, cluster) {
+		return outdated{errcode.Errorf(errcode.Invalid, "the keyspace %q that this client has used was deleted, and "+
+			"another keyspace has its name now: connect again if the program must use the new one", in.keyspace)}
+	}
+	c.w.Header().Set(keyspaceHeader, id)
+	return nil
 }
 
 // recheck returns an error if a call that waits has lost its right, or if its keys are gone.
@@ -181,11 +202,11 @@ func (g *Gateway) checkOrigin(w http.ResponseWriter, r *http.Request) error {
 	h := w.Header()
 	h.Set("Access-Control-Allow-Origin", origin)
 	h.Set("Access-Control-Expose-Headers",
-		"ETag, Retry-After, Shoal-Age-Ms, Shoal-Consistency, Shoal-Timestamp, Shoal-Transaction, Shoal-TTL")
+		"ETag, Retry-After, Shoal-Age-Ms, Shoal-Consistency, Shoal-Keyspace-Id, Shoal-Timestamp, Shoal-Transaction, Shoal-TTL")
 	if r.Method == http.MethodOptions {
 		h.Set("Access-Control-Allow-Methods", "GET, HEAD, PUT, DELETE, POST")
-		h.Set("Access-Control-Allow-Headers",
-			"Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match, Last-Event-ID, Shoal-Waited-Ms")
+		h.Set("Access-Control-Allow-Headers", "Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match, "+
+			"Last-Event-ID, Shoal-Keyspace-Id, Shoal-Waited-Ms")
 		h.Set("Access-Control-Max-Age", "600")
 	}
 	return nil

@@ -20,7 +20,8 @@ import (
 	"github.com/shoal-kv/shoal/internal/form"
 )
 
-const maxBody = 16 << 20
+// maxBody has room for the commit of a transaction that is at all its limits, in base64.
+const maxBody = 32 << 20
 
 // wholeBodyTimeout limits the transfer of a request's body, of an answer, and of one event of a stream. With
 // only the limit for each step, a slow client could hold the memory of the largest body for four hours.
@@ -65,6 +66,11 @@ func (c *call) readBody(limit int) ([]byte, error) {
 	if c.r.Header["Content-Range"] != nil { // the part would replace the whole value
 		return nil, errcode.Errorf(errcode.Invalid, "the body has a Content-Range, and a value cannot be written in parts: "+
 			"send all of it, without this header")
+	}
+	// The server drops the body of HTTP/1.0 without a length, and `curl -X PUT` without -d has none either.
+	if c.r.ContentLength == 0 && c.r.Header["Content-Length"] == nil {
+		return nil, errcode.Errorf(errcode.Invalid, "the request has no body with a known end, and nothing was written: "+
+			"send the header Content-Length, which is 0 for an empty value; curl does so with -d ''")
 	}
 	var body bytes.Buffer
 	sent := &bodyReader{call: c, end: time.Now().Add(wholeBodyTimeout)}

@@ -1,16 +1,20 @@
 package gateway
 
 import (
+	"bufio"
 	"bytes"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/internal/errcode"
 )
 
 // slowSender sends a body at a rate, and has the deadline of its connection.
@@ -56,4 +60,26 @@ func TestABodyMayArriveSlowlyButNotTrickle(t *testing.T) {
 			require.LessOrEqual(t, time.Since(began), link.within+time.Second)
 		}
 	})
+}
+
+func TestAValueIsEmptyOnlyIfItsRequestSaysSo(t *testing.T) {
+	const chunked = "Transfer-Encoding: chunked\r\n\r\n"
+	for rest, accepted := range map[string]bool{
+		"1.0\r\n\r\nnew": false,
+		"1.0\r\n" + chunked + "3\r\nnew\r\n0\r\n\r\n": false,
+		"1.1\r\n\r\n":                      false,
+		"1.0\r\nContent-Length: 0\r\n\r\n": true,
+		"1.1\r\nContent-Length: 0\r\n\r\n": true,
+		"1.1\r\n" + chunked + "0\r\n\r\n":  true,
+	} {
+		r, err := http.ReadRequest(bufio.NewReader(strings.NewReader("PUT /v1/keys/k HTTP/" + rest)))
+		require.NoError(t, err)
+		value, err := (&call{gateway: &Gateway{limits: newLimits(0)}, r: r, w: new(answerWriter)}).readBody(maxBody)
+		require.Empty(t, value)
+		if accepted {
+			require.NoError(t, err, rest)
+		} else {
+			require.Equal(t, errcode.Invalid, errcode.Of(err), rest)
+		}
+	}
 }

@@ -140,3 +140,23 @@ func TestAnEventSourceThatHasMissedChangesCloses(t *testing.T) {
 	c.fail(c.attempt())
 	require.Equal(t, http.StatusGone, second.Code)
 }
+
+func TestAClientStaysWithItsKeyspace(t *testing.T) {
+	use := func(known string, in space) (id string, _ error) {
+		answer := httptest.NewRecorder()
+		c := testCall(answer, "GET", "/v1/keyspaces/shop/txn/keys/a")
+		c.r.Header.Set(keyspaceHeader, known)
+		err := c.checkKeyspace(in)
+		return answer.Header().Get(keyspaceHeader), err
+	}
+	first, err := use("", space{cluster: 1, id: 1})
+	require.NoError(t, err)
+	_, err = use(first, space{cluster: 1, id: 1})
+	require.NoError(t, err)
+	_, err = use(first, space{cluster: 1, id: 11})
+	require.Equal(t, errcode.Invalid, errcode.Of(err), "a successor")
+	restored, err := use(first, space{cluster: 11, id: 2})
+	require.NoError(t, err)
+	_, err = use(restored, space{cluster: 11, id: 3})
+	require.Equal(t, errcode.Invalid, errcode.Of(err), "a successor after the restore")
+}

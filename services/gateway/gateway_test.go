@@ -82,6 +82,7 @@ func TestABodyOfAnyLengthHasALimit(t *testing.T) {
 	const limit = 100 << 10
 	read := func(body io.Reader, length int) ([]byte, errcode.Code) {
 		r := &http.Request{Body: io.NopCloser(body), ContentLength: int64(length)}
+		r.Header = http.Header{"Content-Length": {fmt.Sprint(length)}}
 		got, err := (&call{gateway: &Gateway{limits: newLimits(0)}, r: r, w: new(answerWriter)}).readBody(limit)
 		return got, errcode.Of(err)
 	}

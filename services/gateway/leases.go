@@ -104,7 +104,7 @@ func (c *call) grantLease() error {
 		TTL string `json:"ttl"`
 	}
 	if err := decode(bytes.TrimPrefix(body, []byte(byteOrderMark)), &fields); err != nil {
-		return errcode.Errorf(errcode.Invalid, `the body is not {"ttl":"10s"}: %.300s`, err)
+		return errcode.Errorf(errcode.Invalid, `the body is not {"ttl":"30s"}: %.300s`, err)
 	}
 	ttl, err := parseTTL(fields.TTL)
 	if err != nil {

@@ -187,6 +187,7 @@ func (c *call) awaitTurn() error {
 	if len(key) == 0 {
 		c.params.invalid("turn needs the parameter key")
 	}
+	c.params.fail(kvclient.CheckKey(key))
 	if err := c.open(need{write: true, keys: [][]byte{key}}); err != nil {
 		return err
 	}

@@ -75,15 +75,13 @@ func (p *params) flag(name string) bool {
 	return p.has(name) && value != "false"
 }
 
-// key returns a key or a bound; it is empty if the parameter is missing.
+// key returns a key or a bound; it is empty if the parameter is missing. The caller checks a key.
 func (p *params) key(name string) []byte {
 	key, err := p.encoding.Parse(p.values.Get(name))
 	if err != nil {
 		p.invalid("%s is not base64; in a URL, + is written %%2B", name)
 	}
-	if len(key) > 0 {
-		p.fail(kvclient.CheckKey(key))
-	}
+	p.fail(kvclient.CheckBound(key))
 	return key
 }
 

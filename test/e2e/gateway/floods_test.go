@@ -111,7 +111,7 @@ func TestFloods(t *testing.T) {
 	a.is(a.do("POST", "/batch", ops(times*1000, `{"op":"get","key":"%d"}`)), 413, "too_large")
 	a.is(a.do("POST", "/atomic", `{"ops":[`+strings.Repeat(`{"op":"get","key":"large"},`, 999)+`{"op":"get","key":"k"}]}`),
 		413, "too_large")
-	endless := io.LimitReader(spaces{}, int64(times)*16<<20)
+	endless := io.LimitReader(spaces{}, int64(times)*32<<20)
 	if res, err := a.send(t.Context(), "POST", "/batch", endless); err == nil { // else the refusal has closed it
 		a.is(a.read(res), 413, "too_large")
 		require.NoError(t, res.Body.Close())

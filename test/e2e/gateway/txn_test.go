@@ -257,8 +257,8 @@ func testLimits(t *testing.T, p pair) {
 	a.is(a.do("POST", "/batch", ops(1000, `{"op":"get","key":"%d"}`)), 200)
 	a.is(a.do("POST", "/batch", ops(1001, `{"op":"get","key":"%d"}`)), 413, "too_large")
 	const get = `{"ops":[{"op":"get","key":"k"}]}`
-	a.is(a.do("POST", "/batch", get+strings.Repeat(" ", 16<<20-len(get))), 200)
-	a.is(a.do("POST", "/batch", get+strings.Repeat(" ", 16<<20-len(get)+1), "Expect", "100-continue"), 413, "too_large")
+	a.is(a.do("POST", "/batch", get+strings.Repeat(" ", 32<<20-len(get))), 200)
+	a.is(a.do("POST", "/batch", get+strings.Repeat(" ", 32<<20-len(get)+1), "Expect", "100-continue"), 413, "too_large")
 	a.is(a.do("PUT", "/keys/l", text(8<<20)), 413, "too_large")
 	a.is(a.do("POST", "/batch", ops(2, `{"op":"put","key":"l%d","value":"`+text(4<<20-1)+`"}`)), 413, "too_large")
 	a.is(a.do("POST", "/batch", ops(2, `{"op":"put","key":"l%d","value":"`+text(4<<20-2)+`"}`)), 200)
