@@ -12,6 +12,7 @@ import (
 
 	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/internal/waitline"
@@ -41,6 +42,8 @@ type DB struct {
 	contended, locks waitline.Lines[string]
 	hot              hotKeys
 	onAttempt        atomic.Pointer[func(context.Context, Attempt)]
+	// refusal is nil unless all schedulers have refused the certificate at the last check (certificate.go).
+	refusal atomic.Pointer[pdapi.UnreachableError]
 
 	// life ends at Close. mu orders that end with the start of background goroutines.
 	life       context.Context
@@ -82,9 +85,12 @@ func Open(ctx context.Context, schedulers []string, o Options) (*DB, error) {
 	db := &DB{options: o, cluster: cluster}
 	if err := db.connect(ctx, len(schedulers)); err != nil {
 		cluster.Close()
-		return nil, public(ctx, err)
+		return nil, db.public(ctx, err)
 	}
 	db.life, db.end = context.WithCancel(context.Background())
+	if files.Enabled() {
+		db.background.Go(db.followCertificate)
+	}
 	return db, nil
 }
 
@@ -99,7 +105,8 @@ func (db *DB) connect(ctx context.Context, schedulers int) (err error) {
 		if failure == nil || err == nil || ctx.Err() == nil { // an earlier error explains more than the timeout
 			db.kv, err = kv, failure
 		}
-		if failure == nil || errcode.Of(failure) != errcode.Unavailable || !pauses.Sleep(ctx) {
+		outage := failure != nil && errcode.Of(failure) == errcode.Unavailable && !db.checkCertificate(ctx)
+		if !outage || !pauses.Sleep(ctx) {
 			return err
 		}
 	}
@@ -182,7 +189,7 @@ func (db *DB) Update(ctx context.Context, fn func(tx *Tx) error) error {
 		}
 		ts, err := tx.commit()
 		held.noteCommit(tx, err)
-		report(public(ctx, err))
+		report(db.public(ctx, err))
 		if err == nil {
 			held.release(ctx) // the functions may be slow, or use the same keys
 			for _, fn := range tx.onCommit {
@@ -191,10 +198,10 @@ func (db *DB) Update(ctx context.Context, fn func(tx *Tx) error) error {
 			return nil
 		}
 		if !errcode.RolledBack(err) {
-			return afterRetries(ctx, public(ctx, err), previous)
+			return afterRetries(ctx, db.public(ctx, err), previous)
 		}
 		if time.Since(began) > retryFor || !awaitRetry(ctx, &held, err, &pauses) {
-			return afterRetries(ctx, public(ctx, err), previous)
+			return afterRetries(ctx, db.public(ctx, err), previous)
 		}
 		previous = err
 	}

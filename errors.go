@@ -38,8 +38,8 @@ var (
 	// ErrInvalid means that the call can never succeed: an argument is wrong, the keyspace does not exist, or
 	// the DB is closed.
 	ErrInvalid = errors.New("shoal: invalid call")
-	// ErrDenied means that the certificate lacks a grant, or that the keyspace is disabled. It also ends a watch
-	// whose certificate is refused at every scheduler's address.
+	// ErrDenied means that the certificate lacks a grant or is refused by all schedulers, or that the keyspace
+	// is disabled.
 	ErrDenied = errors.New("shoal: denied")
 	// ErrUnsupported means that the cluster holds raw keys, or must be upgraded first.
 	ErrUnsupported = errors.New("shoal: the cluster does not support this")
@@ -99,6 +99,11 @@ func public(ctx context.Context, err error) error {
 		return checkContext(ctx)
 	}
 	e.causes = []error{kind}
+	return withContext(ctx, e)
+}
+
+// withContext lets an error also match that of its context.
+func withContext(ctx context.Context, e *Error) error {
 	if ctx.Err() != nil {
 		e.causes = append(e.causes, ctx.Err())
 	}

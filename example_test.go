@@ -205,7 +205,7 @@ func ExampleDB_Watch() {
 
 // A server's address is registered for as long as the server lives.
 func ExampleDB_NewLease() {
-	lease, err := db.NewLease(ctx, 10*time.Second)
+	lease, err := db.NewLease(ctx, 30*time.Second)
 	check(err)
 	check(db.Put(ctx, []byte("server/a"), []byte("10.0.0.7:80"), shoal.WithLease(lease)))
 	<-lease.Done()
@@ -214,7 +214,7 @@ func ExampleDB_NewLease() {
 
 // Fence rejects the write of a holder that has lost the lock without noticing.
 func ExampleLease_Lock() {
-	lease, err := db.NewLease(ctx, 10*time.Second)
+	lease, err := db.NewLease(ctx, 30*time.Second)
 	check(err)
 	defer func() { check(lease.Revoke(ctx)) }()
 	lock, err := lease.Lock(ctx, []byte("lock/report"))

@@ -26,9 +26,8 @@ type Lease struct {
 	doubtful sync.Map
 }
 
-// NewLease makes a lease. The TTL is whole seconds, from two seconds to a year. It should be longer than the
-// outages that the lease must survive; ten seconds usually cover the failure of a store. ctx limits only this
-// call.
+// NewLease makes a lease. The TTL is whole seconds, from two seconds to a year. The lease survives an outage
+// of two thirds of its TTL, so 30 seconds cover a store or a scheduler that hangs. ctx limits only this call.
 func (db *DB) NewLease(ctx context.Context, ttl time.Duration) (*Lease, error) {
 	if err := checkContext(ctx); err != nil {
 		return nil, err
@@ -39,7 +38,7 @@ func (db *DB) NewLease(ctx context.Context, ttl time.Duration) (*Lease, error) {
 		err = errcode.Errorf(errcode.Unavailable, "no lease was made in time: %v", err)
 	}
 	if err != nil {
-		return nil, public(ctx, err)
+		return nil, db.public(ctx, err)
 	}
 	l := &Lease{db: db, id: granted.ID, ttl: ttl}
 	l.life, l.end = context.WithCancelCause(db.life)
@@ -72,7 +71,7 @@ func (l *Lease) Err() error {
 func (l *Lease) Revoke(ctx context.Context) error {
 	l.end(errorf(ErrLeaseEnded, "the lease was revoked"))
 	if err := l.db.kv.Revoke(ctx, l.id); errcode.Of(err) != errcode.NotFound {
-		return public(ctx, err)
+		return l.db.public(ctx, err)
 	}
 	return nil
 }

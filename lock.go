@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/kvclient"
@@ -28,6 +29,8 @@ type Lock struct {
 	life     context.Context
 	end      context.CancelFunc
 	watching sync.Once
+	// mayBeDeleted is set while an Unlock has an unknown outcome.
+	mayBeDeleted atomic.Bool
 }
 
 // Lock waits until a key is absent, and then writes it with the lease. It fails when ctx or the lease ends.
@@ -73,7 +76,7 @@ func (l *Lease) lockError(ctx context.Context, err error) error {
 	case l.Err() != nil:
 		return l.Err()
 	case err != kvclient.ErrTaken:
-		return public(ctx, err)
+		return l.db.public(ctx, err)
 	case ctx.Err() != nil:
 		text := fmt.Sprintf("another holder has had the lock until the context ended (%v)", ctx.Err())
 		return &Error{text: text, causes: []error{ErrLocked, ctx.Err()}}
@@ -200,11 +203,21 @@ func (k *Lock) Err() error {
 
 // Unlock releases the lock. It returns [ErrLockLost] if the lock was no longer held, and never deletes the
 // key of a later holder. After any other error the lease may still hold the key: call Unlock again, or revoke
-// it.
+// it. After [ErrUndetermined], a repetition succeeds once the lock is gone, because the first call may have
+// released it. Until then it returns ErrUndetermined too.
 func (k *Lock) Unlock(ctx context.Context) error {
 	k.end()
 	defer k.release()
 	err := k.delete(ctx)
+	switch {
+	case !k.mayBeDeleted.Load() || err == nil || errors.Is(err, ErrUndetermined):
+	case errors.Is(err, ErrLockLost):
+		err = nil
+	default:
+		text := fmt.Sprintf("an earlier Unlock may be applied now or later, and this one has failed (%v)", err)
+		err = withContext(ctx, &Error{text: text, causes: []error{ErrUndetermined}})
+	}
+	k.mayBeDeleted.Store(errors.Is(err, ErrUndetermined))
 	if err == nil || errors.Is(err, ErrLockLost) { // an entry of another call stays in doubtful
 		k.lease.doubtful.CompareAndDelete(string(k.key), k)
 	} else {
@@ -215,7 +228,7 @@ func (k *Lock) Unlock(ctx context.Context) error {
 
 func (k *Lock) delete(ctx context.Context) error {
 	if err := k.deleteUnread(ctx); err == nil || errcode.Of(err) == errcode.Undetermined || ctx.Err() != nil {
-		return public(ctx, err)
+		return k.lease.db.public(ctx, err)
 	}
 	return k.lease.db.Update(ctx, func(tx *Tx) error {
 		if err := tx.checkToken(k); err != nil {

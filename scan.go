@@ -41,8 +41,8 @@ func Reverse() ScanOption { return func(o *scanOptions) { o.reverse = true } }
 func Limit(n int) ScanOption { return func(o *scanOptions) { o.limited, o.limit = true, n } }
 
 // Scan returns the rows of a range, in the order of their keys. It fetches them in pages while the loop runs.
-// An error is the last item. The loop may write: it sees the writes from before its beginning, and no later
-// ones.
+// An error is the last item. No row follows the end of the context, not even one that is already fetched. The
+// loop may write: it sees the writes from before its beginning, and no later ones.
 //
 // In an Update, the transaction depends on the part of the range that the loop has passed, and on no more: if
 // the loop stops at the first row, changes behind that row cause no conflict.
@@ -68,6 +68,9 @@ func scanAs[T any](tx *Tx, r Range, o scanOptions, convert func(keyclient.Row) T
 			scan := o.query(part, count)
 			scan.Peek = tx.peeks
 			err = tx.txn.Scan(tx.ctx, scan, func(row keyclient.Row) bool {
+				if tx.fail(checkContext(tx.ctx)) != nil {
+					return false
+				}
 				count++
 				if o.keysOnly {
 					row.Value = nil
@@ -75,10 +78,11 @@ func scanAs[T any](tx *Tx, r Range, o scanOptions, convert func(keyclient.Row) T
 				more = yield(convert(row), nil) && count != o.limit
 				return more
 			})
+			err = tx.txn.Fail(err)
 		}
 		if err != nil && more {
 			var none T
-			yield(none, public(tx.ctx, err))
+			yield(none, tx.db.public(tx.ctx, err))
 		}
 	}
 }
@@ -91,9 +95,13 @@ func (db *DB) Scan(ctx context.Context, r Range, options ...ScanOption) iter.Seq
 		rows, ok, err := db.scanPresent(ctx, r, o)
 		switch {
 		case err != nil:
-			yield(Row{}, public(ctx, err))
+			yield(Row{}, db.public(ctx, err))
 		case ok:
 			for _, row := range rows {
+				if err := checkContext(ctx); err != nil {
+					yield(Row{}, err)
+					break
+				}
 				if o.keysOnly {
 					row.Value = nil
 				}

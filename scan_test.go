@@ -91,6 +91,20 @@ func TestReadsWithoutATransaction(t *testing.T) {
 		}
 	})
 
+	t.Run("no fetched row follows the end of the context", func(t *testing.T) {
+		for _, r := range []shoal.Range{shoal.Prefix("row/01"), all} { // without and with a timestamp
+			inner, cancel := context.WithCancel(ctx)
+			var errs []error
+			for _, err := range db.Scan(inner, r) {
+				errs = append(errs, err)
+				cancel()
+			}
+			cancel()
+			require.Len(t, errs, 2)
+			require.ErrorIs(t, errs[1], context.Canceled)
+		}
+	})
+
 	t.Run("an error is the only item", func(t *testing.T) {
 		errorsOf := func(ctx context.Context) (all []error) {
 			for _, err := range db.Scan(ctx, shoal.Prefix("row/01")) {

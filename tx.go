@@ -113,7 +113,7 @@ func (tx *Tx) commit() (Timestamp, error) {
 }
 
 // fail ends the transaction with an error, unless that is nil. It returns the transaction's first error.
-func (tx *Tx) fail(err error) error { return public(tx.ctx, tx.txn.Fail(err)) }
+func (tx *Tx) fail(err error) error { return tx.db.public(tx.ctx, tx.txn.Fail(err)) }
 
 // checkKey returns an error for a key that no transaction may use.
 func checkKey(key []byte) error {
@@ -126,7 +126,7 @@ func checkKey(key []byte) error {
 // Timestamp returns the moment of the transaction's snapshot, for [At] and [DB.Watch].
 func (tx *Tx) Timestamp() (Timestamp, error) {
 	ts, err := tx.txn.Timestamp(tx.ctx)
-	return Timestamp(ts), public(tx.ctx, err)
+	return Timestamp(ts), tx.db.public(tx.ctx, err)
 }
 
 // Attempt returns the number of this run of the transaction's function, from 1.
@@ -197,9 +197,9 @@ func (tx *Tx) fill(rows []keyclient.Row) error {
 		tx.awaitTurn(rows[i].Key)
 	}
 	if tx.peeks {
-		return public(tx.ctx, tx.txn.Peek(tx.ctx, rows))
+		return tx.db.public(tx.ctx, tx.txn.Peek(tx.ctx, rows))
 	}
-	return public(tx.ctx, tx.txn.Fill(tx.ctx, rows))
+	return tx.db.public(tx.ctx, tx.txn.Fill(tx.ctx, rows))
 }
 
 // awaitTurn waits for the turn at a key if other transactions already take turns at it. That helps only

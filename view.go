@@ -40,13 +40,13 @@ func Hold() ViewOption { return func(o *viewOptions) { o.hold = true } }
 func (db *DB) View(ctx context.Context, fn func(tx *Tx) error, options ...ViewOption) error {
 	snapshot, hold, err := db.snapshot(ctx, options)
 	if err != nil {
-		return public(ctx, err)
+		return db.public(ctx, err)
 	}
 	if hold {
 		held, end := context.WithCancel(ctx)
 		defer end()
 		if err := db.hold(held, db.kv, snapshot.TS); err != nil {
-			return public(ctx, err)
+			return db.public(ctx, err)
 		}
 	}
 	tx := &Tx{db: db, ctx: ctx, txn: db.kv.Keys().View(snapshot), attempt: 1}
@@ -54,7 +54,7 @@ func (db *DB) View(ctx context.Context, fn func(tx *Tx) error, options ...ViewOp
 		return err
 	}
 	_, err = tx.commit()
-	return public(ctx, err)
+	return db.public(ctx, err)
 }
 
 // Now returns a timestamp that is at least that of each commit which was acknowledged before the call.
@@ -63,7 +63,7 @@ func (db *DB) Now(ctx context.Context) (Timestamp, error) {
 		return 0, err
 	}
 	ts, err := db.kv.Keys().Timestamp(ctx)
-	return Timestamp(ts), public(ctx, err)
+	return Timestamp(ts), db.public(ctx, err)
 }
 
 // snapshot returns the zero value for the present.
@@ -95,5 +95,5 @@ func (db *DB) Get(ctx context.Context, key []byte) ([]byte, error) {
 	if err == nil && row.Value == nil {
 		return nil, ErrNotFound
 	}
-	return row.Value, public(ctx, err)
+	return row.Value, db.public(ctx, err)
 }

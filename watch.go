@@ -4,11 +4,8 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"time"
 
-	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/internal/keyrange"
-	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/watch"
 )
 
@@ -49,7 +46,7 @@ func (db *DB) Watch(ctx context.Context, r Range, after Timestamp) iter.Seq2[Bat
 		case db.life.Err() != nil:
 			yield(Batch{}, errClosed)
 		default:
-			yield(Batch{}, watchError(ctx, err))
+			yield(Batch{}, db.watchError(ctx, err))
 		}
 	}
 }
@@ -73,7 +70,7 @@ func (db *DB) watch(ctx context.Context, r keyrange.Range, after Timestamp, yiel
 	}
 	defer w.Close()
 	for {
-		next, err := db.nextBatch(ctx, w)
+		next, err := w.Next(ctx)
 		if err != nil {
 			return err
 		}
@@ -83,44 +80,6 @@ func (db *DB) watch(ctx context.Context, r keyrange.Range, after Timestamp, yiel
 			}
 		}
 		if !yield(batchOf(next, r)) {
-			return nil
-		}
-	}
-}
-
-// watchSilence is the time without a batch after which a watch checks its certificate.
-const watchSilence = 3 * time.Second
-
-// nextBatch is w.Next, but fails if all schedulers refuse the DB's certificate. The watcher cannot tell that
-// from an outage, and would wait without end.
-func (db *DB) nextBatch(ctx context.Context, w *watch.Watcher) (watch.Batch, error) {
-	waiting, cancel := context.WithCancelCause(ctx)
-	checked := make(chan struct{})
-	check := time.AfterFunc(watchSilence, func() {
-		defer close(checked)
-		cancel(db.awaitRefusal(waiting))
-	})
-	defer func() {
-		cancel(nil)
-		if hasBegun := !check.Stop(); hasBegun {
-			<-checked
-		}
-	}()
-	next, err := w.Next(waiting)
-	if err != nil && ctx.Err() == nil && waiting.Err() != nil {
-		err = context.Cause(waiting)
-	}
-	return next, err
-}
-
-// awaitRefusal returns ErrDenied once all schedulers refuse the DB's certificate, or nil when ctx ends.
-func (db *DB) awaitRefusal(ctx context.Context) error {
-	for {
-		_, err := db.cluster.API().Members(ctx)
-		if e, ok := errors.AsType[*pdapi.UnreachableError](err); ok && e.AllRefuse() {
-			return errorf(ErrDenied, "%v", err)
-		}
-		if !wait.Sleep(ctx, watchSilence) {
 			return nil
 		}
 	}
@@ -140,14 +99,18 @@ func batchOf(from watch.Batch, r keyrange.Range) Batch {
 	return b
 }
 
-func watchError(ctx context.Context, err error) error {
-	converted := public(ctx, err)
+func (db *DB) watchError(ctx context.Context, err error) error {
+	refused := errors.As(err, new(*watch.RefusedError))
+	if refused {
+		db.checkCertificate(ctx)
+	}
+	converted := db.public(ctx, err)
 	switch {
 	case errors.As(err, new(*watch.TooOldError)):
 		return errorf(ErrTooOld, "%v", err)
 	case errors.As(err, new(*watch.LimitError)):
 		return errorf(ErrTooLarge, "%v", err)
-	case errors.As(err, new(*watch.RefusedError)) && errors.Is(converted, ErrUnavailable):
+	case refused && errors.Is(converted, ErrUnavailable):
 		return errorf(ErrUnsupported, "%v", err)
 	}
 	return converted

@@ -80,9 +80,13 @@ func (tx *Tx) Delete(key []byte) error {
 
 // DeleteRange deletes all keys of a range. It is a scan of the keys with a Delete of each, so the transaction
 // depends on the range, and each key counts for its limits. [DB.DeleteRange] deletes any number of keys.
+// Both return [ErrInvalid] for a range without any bound.
 func (tx *Tx) DeleteRange(r Range) error {
 	if tx.turn == nil {
 		return tx.fail(errReadOnly)
+	}
+	if err := checkBounded(r); err != nil {
+		return tx.fail(err)
 	}
 	for row, err := range tx.Scan(r, KeysOnly()) {
 		if err == nil {
@@ -93,6 +97,16 @@ func (tx *Tx) DeleteRange(r Range) error {
 		}
 	}
 	return tx.fail(nil)
+}
+
+// checkBounded refuses to delete the zero Range, which is also the Prefix of a variable that is empty by
+// mistake.
+func checkBounded(r Range) error {
+	if len(r.Start)+len(r.End) == 0 {
+		return errorf(ErrInvalid, "DeleteRange needs a prefix or a bound, and nothing was deleted: "+
+			"Range{Start: []byte{0}} selects all keys")
+	}
+	return nil
 }
 
 // Add adds n to a value that is a decimal int64, such as "-42". An absent key counts as 0, and the key
@@ -125,9 +139,9 @@ func (tx *Tx) write(w keyclient.Write) error {
 	}
 	delete(tx.expiring, string(w.Key))
 	if w.Op.Computes() {
-		return public(tx.ctx, tx.txn.Compute(tx.ctx, w))
+		return tx.db.public(tx.ctx, tx.txn.Compute(tx.ctx, w))
 	}
-	return public(tx.ctx, tx.txn.Write(w))
+	return tx.db.public(tx.ctx, tx.txn.Write(w))
 }
 
 // Put is [Tx.Put] in a transaction of its own.
@@ -140,13 +154,16 @@ func (db *DB) Delete(ctx context.Context, key []byte) error {
 	return db.Update(ctx, func(tx *Tx) error { return tx.Delete(key) })
 }
 
-// DeleteRange deletes the keys of a range, however many they are, and returns their number. The zero Range
-// has all keys.
+// DeleteRange deletes the keys of a range, however many they are, and returns their number. A range without
+// any bound is [ErrInvalid]; to delete all keys, pass Range{Start: []byte{0}}.
 //
 // It is not atomic: it deletes up to 1,000 keys in each transaction, in their order, and a key that is
 // written meanwhile may remain. An error describes only the last transaction. Call it again to delete the
 // rest.
 func (db *DB) DeleteRange(ctx context.Context, r Range) (deleted int, err error) {
+	if err := checkBounded(r); err != nil {
+		return 0, err
+	}
 	for rest, more := keyrange.Range(r), true; more && err == nil; {
 		err = db.commit(ctx, func() error {
 			n, last, err := db.kv.DeleteFirst(ctx, rest, nil)
@@ -155,7 +172,7 @@ func (db *DB) DeleteRange(ctx context.Context, r Range) (deleted int, err error)
 			return err
 		})
 	}
-	return deleted, public(ctx, err)
+	return deleted, db.public(ctx, err)
 }
 
 // AddWithTTL adds n to a counter that expires, in a transaction of its own, and returns the sum. A key with a
@@ -173,5 +190,5 @@ func (db *DB) AddWithTTL(ctx context.Context, key []byte, n int64, ttl time.Dura
 		}
 		return err
 	})
-	return sum, public(ctx, err)
+	return sum, db.public(ctx, err)
 }

@@ -43,6 +43,12 @@ func testDeleteRange(t *testing.T, db, other *shoal.DB) {
 		}
 		return nil
 	}))
+	_, err := db.DeleteRange(ctx, shoal.Prefix(""))
+	require.ErrorIs(t, err, shoal.ErrInvalid)
+	require.ErrorIs(t, db.Update(ctx, func(tx *shoal.Tx) error {
+		_ = tx.DeleteRange(shoal.Range{}) // Update returns its error
+		return nil
+	}), shoal.ErrInvalid)
 	n, err := db.DeleteRange(ctx, shoal.Range{Start: key(1), End: key(2099)})
 	require.NoError(t, err)
 	require.Equal(t, 2098, n)

@@ -5,6 +5,7 @@ import (
 	stderrors "errors"
 
 	"github.com/shoal-kv/shoal/client"
+	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/internal/wait"
 )
 
@@ -18,8 +19,8 @@ func (w *Watcher) checkOrigin(ctx context.Context) error {
 	return err
 }
 
-// followCluster ends the watcher with a *TooOldError once another cluster has restored this one. It sends no
-// request while the feeds advance.
+// followCluster ends the watcher with a *TooOldError once another cluster has restored this one, and with a
+// *RefusedError once all schedulers refuse its certificate. It sends no request while the feeds advance.
 func (w *Watcher) followCluster() {
 	var resolved uint64
 	for warned := false; wait.Sleep(w.ctx, client.CheckEvery); {
@@ -32,6 +33,10 @@ func (w *Watcher) followCluster() {
 			continue
 		}
 		err := w.cluster.Follow(w.ctx, w.options.Keyspace)
+		if refusal, ok := stderrors.AsType[*pdapi.UnreachableError](err); ok && refusal.AllRefuse() {
+			w.fail(&RefusedError{Reason: refusal.Error()})
+			return
+		}
 		if !warned && stderrors.As(err, new(*client.OtherClusterError)) {
 			warned = true
 			w.options.Warn(err.Error())

@@ -148,8 +148,8 @@ func (e *TooOldError) Error() string {
 }
 
 // RefusedError means that the cluster does not serve the watcher. Another attempt fails too, until an
-// administrator changes something: a grant is missing, the keyspace is disabled or does not exist, or the
-// cluster holds other data.
+// administrator changes something: a grant is missing, the certificate is refused, the keyspace is disabled
+// or does not exist, or the cluster holds other data.
 type RefusedError struct{ Reason string }
 
 func (e *RefusedError) Error() string { return e.Reason }
