@@ -106,7 +106,7 @@ func TestASharedBank(t *testing.T) {
 	c := process.StartCluster(t, process.Binary(t), 3)
 	network := &unreliable{gateways: []gateway{startGateway(t, c), startGateway(t, c)}, ctx: t.Context()}
 	t.Cleanup(network.copies.Wait)
-	to := target{c, []string{startProxy(t, network.serve), startProxy(t, network.serve)}, "", timeout}
+	to := target{cluster: c, urls: []string{startProxy(t, network.serve), startProxy(t, network.serve)}, timeout: timeout}
 	opened := openBank(t, to)
 
 	ctx, stop := context.WithCancel(t.Context())

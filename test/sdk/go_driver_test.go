@@ -8,17 +8,20 @@ import (
 	"errors"
 	"strconv"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/wait"
 )
 
 // kinds has the names that the other languages have for errors.
 var kinds = map[error]string{
 	shoal.ErrUndetermined: "Undetermined", shoal.ErrUnavailable: "Unavailable", shoal.ErrTooLarge: "TooLarge",
 	shoal.ErrTooOld: "TooOld", shoal.ErrNotInteger: "NotInteger", shoal.ErrInvalid: "Invalid", shoal.ErrConflict: "Conflict",
+	shoal.ErrThrottled: "Throttled", shoal.ErrDenied: "Denied", shoal.ErrLockLost: "LockLost",
 }
 
 // goClient is the driver for package shoal.
@@ -26,26 +29,45 @@ type goClient struct {
 	ctx     context.Context
 	db      *shoal.DB
 	marked  shoal.Timestamp
+	lock    *shoal.Lock
 	trace   []string
 	atPause func()
 }
 
+func (to target) connect(t *testing.T) (*shoal.DB, error) {
+	o := shoal.Options{Keyspace: to.keyspace}
+	o.TLS.CA, o.TLS.Cert, o.TLS.Key = to.tls.CA, to.tls.Cert, to.tls.Key
+	db, err := shoal.Open(t.Context(), to.cluster.Endpoints(), o)
+	if err == nil {
+		t.Cleanup(func() { require.NoError(t, db.Close()) })
+	}
+	return db, err
+}
+
 func open(t *testing.T, to target) *shoal.DB {
-	db, err := shoal.Open(t.Context(), to.cluster.Endpoints(), shoal.Options{Keyspace: to.keyspace})
+	db, err := to.connect(t)
 	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, db.Close()) })
 	return db
 }
 
+// goDriver reports an error of Open at each step, because the other clients connect only then.
 func goDriver(t *testing.T, to target) driver {
-	c := &goClient{db: open(t, to)}
+	db, unopened := to.connect(t)
+	c := &goClient{db: db}
 	return func(s step, atPause func()) []string {
-		ctx, cancel := context.WithTimeout(t.Context(), 2*timeout)
+		ctx, cancel := context.WithTimeout(t.Context(), cmp.Or(time.Duration(s.Timeout)*time.Millisecond, 2*timeout))
 		defer cancel()
 		c.ctx, c.trace, c.atPause = ctx, nil, atPause
-		err := c.run(s, nil, true)
+		err := unopened
+		if err == nil {
+			err = c.run(s, nil, true)
+		}
+		if e, ok := errors.AsType[*shoal.Error](err); ok && errors.Is(err, shoal.ErrConflict) {
+			c.trace = append(c.trace, string(e.Key))
+		}
 		for kind, name := range kinds {
 			if errors.Is(err, kind) {
+				t.Logf("%.300v", err)
 				return append(c.trace, "!"+name)
 			}
 		}
@@ -87,12 +109,35 @@ func (c *goClient) run(s step, tx *shoal.Tx, first bool) error {
 		_ = c.runAll(s.Steps, tx, first)
 	case s.Op == "pause":
 		c.atPause()
+	case s.Op == "outlast" && !first:
+		wait.Sleep(c.ctx, timeout)
 	case tx == nil:
-		return c.run(update(s), nil, true)
+		return c.runAlone(s)
 	default:
 		return c.runIn(tx, s)
 	}
 	return nil
+}
+
+func (c *goClient) runAlone(s step) (err error) {
+	switch s.Op {
+	case "close":
+		return c.db.Close()
+	case "deleteRange":
+		_, err = c.db.DeleteRange(c.ctx, shoal.Prefix(s.Key))
+	case "addWithTTL":
+		_, err = c.db.AddWithTTL(c.ctx, s.Key, 1, time.Hour)
+	case "lock":
+		var lease *shoal.Lease
+		if lease, err = c.db.NewLease(c.ctx, time.Hour); err == nil {
+			c.lock, err = lease.Lock(c.ctx, s.Key)
+		}
+	case "unlock":
+		return c.lock.Unlock(c.ctx)
+	default:
+		return c.run(update(s), nil, true)
+	}
+	return err
 }
 
 func (c *goClient) runIn(tx *shoal.Tx, s step) (err error) {
@@ -109,6 +154,10 @@ func (c *goClient) runIn(tx *shoal.Tx, s step) (err error) {
 		return err
 	case "put":
 		return tx.Put(s.Key, s.Value)
+	case "putWithTTL":
+		return tx.Put(s.Key, s.Value, shoal.WithTTL(time.Hour))
+	case "deleteRange":
+		return tx.DeleteRange(shoal.Prefix(s.Key))
 	case "delete":
 		return tx.Delete(s.Key)
 	case "add":
@@ -150,7 +199,11 @@ func (c *goClient) scan(tx *shoal.Tx, s step) error {
 }
 
 func (c *goClient) watch(s step) error {
-	for batch, err := range c.db.Watch(c.ctx, shoal.Prefix(s.Key), shoal.Timestamp(s.N)) {
+	keys := shoal.Prefix(s.Key)
+	if len(s.Keys) > 0 {
+		keys = shoal.Range{Start: s.Keys[0], End: keyrange.After(s.Keys[0])}
+	}
+	for batch, err := range c.db.Watch(c.ctx, keys, shoal.Timestamp(s.N)) {
 		if err != nil {
 			return err
 		}

@@ -104,6 +104,8 @@ func TestOnlyAFinalAnswerEndsACommit(t *testing.T) {
 		{"pages of a proxy", []fate{page(502), page(200)}, false, nil, "1"},
 		{"page of a proxy that has given up", []fate{page(499)}, false, nil, "1"},
 		{"denied at once", []fate{denied}, true, []string{"!Denied"}, "absent"},
+		{"busy until the timeout", []fate{busy}, true, []string{"!Throttled"}, "absent"},
+		{"denied after busy", []fate{busy, denied}, true, []string{"!Denied"}, "absent"},
 		{"denied after a lost answer", []fate{lost, denied}, true, []string{"!Undetermined"}, "1"},
 		{"too old after a lost answer", []fate{lost, {answer: refusal(410, "too_old")}}, true, []string{"!Undetermined"}, "1"},
 	}
@@ -126,7 +128,7 @@ func TestOnlyAFinalAnswerEndsACommit(t *testing.T) {
 				return f.answer
 			})
 			// The first URL may refuse connections, so the client must move to the other one.
-			run := target{c, []string{"http://" + process.FreeAddresses(t, 1)[0], url}, "", 12 * time.Second}.driver(t, language)
+			run := target{cluster: c, urls: []string{"http://" + process.FreeAddresses(t, 1)[0], url}, timeout: 12 * time.Second}.driver(t, language)
 			for i, c := range cases {
 				current.Store(int32(i))
 				copies.Store(0)
@@ -151,7 +153,7 @@ func TestTheCostOfATransfer(t *testing.T) {
 		paths = append(paths, path)
 		return r.to(ctx, g)
 	})
-	to := target{c, []string{url}, "", timeout}
+	to := target{cluster: c, urls: []string{url}, timeout: timeout}
 	require.Empty(t, to.driver(t, "go")(update(put("c", "100"), put("d", "100")), nil))
 	c.Split("b", "e")
 	require.Eventually(t, func() bool { return len(c.Regions()) == 3 }, timeout, often)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
@@ -39,6 +40,8 @@ type step struct {
 	Limit   int      `json:"limit,omitempty"`
 	// Break leaves the loop of a scan after its first row.
 	Break bool `json:"break,omitempty"`
+	// Timeout is the call's own, in milliseconds. Only an update, an unlock and an outlast have one.
+	Timeout int64 `json:"timeout,omitempty"`
 }
 
 func update(steps ...step) step { return step{Op: "update", Steps: steps} }
@@ -58,6 +61,26 @@ func put(key, value string) step   { return step{Op: "put", Key: []byte(key), Va
 func remove(key string) step       { return step{Op: "delete", Key: []byte(key)} }
 func add(key string, n int64) step { return step{Op: "add", Key: []byte(key), N: n} }
 func scan(prefix string) step      { return step{Op: "scan", Key: []byte(prefix)} }
+
+// The drivers of earlier releases lack the following steps, and ignore Timeout.
+
+func within(d time.Duration, s step) step { s.Timeout = d.Milliseconds(); return s }
+
+// outlast waits for a time in each run of a transaction but the first.
+func outlast(d time.Duration) step { return within(d, step{Op: "outlast"}) }
+
+func deleteRange(prefix string) step { return step{Op: "deleteRange", Key: []byte(prefix)} }
+func putWithTTL(key string) step     { return step{Op: "putWithTTL", Key: []byte(key), Value: []byte("1")} }
+func addWithTTL(key string) step     { return step{Op: "addWithTTL", Key: []byte(key)} }
+func lock(key string) step           { return step{Op: "lock", Key: []byte(key)} }
+
+// unlock releases the last lock, and closeDB closes the driver's DB.
+var unlock, closeDB = step{Op: "unlock"}, step{Op: "close"}
+
+// watchKey is watch for one key.
+func watchKey(key string, after int64) step {
+	return step{Op: "watch", Keys: getMany(key).Keys, N: after}
+}
 
 func getMany(keys ...string) step {
 	s := step{Op: "getMany"}
@@ -79,7 +102,7 @@ func watch(prefix string, after int64) step { return step{Op: "watch", Key: []by
 var mark, pause = step{Op: "mark"}, step{Op: "pause"}
 
 // driver performs a step. Its trace has each value that was read, "absent", key=value for each row of a scan,
-// and at the end "!" with the kind of an error.
+// and at the end "!" with the kind of an error, after the key of a conflict.
 type driver func(s step, atPause func()) []string
 
 // overHTTP are the clients that use gateways, and languages all clients.
@@ -120,6 +143,8 @@ type target struct {
 	urls     []string
 	keyspace string
 	timeout  time.Duration
+	// tls is for a cluster with TLS.
+	tls rpc.Files
 }
 
 func (to target) driver(t *testing.T, language string) driver {
@@ -131,17 +156,18 @@ func (c clients) driver(t *testing.T, to target, language string) driver {
 	script := c.path("python/tests/driver.py")
 	switch language {
 	case "python":
-		return drive(t, c.python(t, append([]string{script, "blocking"}, args...)...))
+		return to.drive(t, c.python(t, append([]string{script, "blocking"}, args...)...))
 	case "asyncio":
-		return drive(t, c.python(t, append([]string{script, "asyncio"}, args...)...))
+		return to.drive(t, c.python(t, append([]string{script, "asyncio"}, args...)...))
 	case "typescript":
-		return drive(t, c.node(t, "driver.js", args...))
+		return to.drive(t, c.node(t, "driver.js", args...))
 	}
 	return goDriver(t, to)
 }
 
 // drive starts a driver, which answers each line with its trace, and with null at each pause.
-func drive(t *testing.T, cmd *exec.Cmd) driver {
+func (to target) drive(t *testing.T, cmd *exec.Cmd) driver {
+	cmd.Env = append(cmd.Environ(), "SHOAL_CA="+to.tls.CA, "SHOAL_CERT="+to.tls.Cert, "SHOAL_KEY="+to.tls.Key)
 	in, err := cmd.StdinPipe()
 	require.NoError(t, err)
 	out, err := cmd.StdoutPipe()
@@ -173,9 +199,10 @@ func drive(t *testing.T, cmd *exec.Cmd) driver {
 }
 
 // quickStores returns flags with which stores confirm grants and safe points soon.
-func quickStores(t *testing.T) []string {
+func quickStores(t *testing.T, settings ...string) []string {
 	file := filepath.Join(t.TempDir(), "store.toml")
-	require.NoError(t, os.WriteFile(file, []byte(`raftstore.pd-store-heartbeat-tick-interval = "300ms"`), 0o600))
+	settings = append(settings, `raftstore.pd-store-heartbeat-tick-interval = "300ms"`)
+	require.NoError(t, os.WriteFile(file, []byte(strings.Join(settings, "\n")), 0o600))
 	return []string{"--config", file}
 }
 

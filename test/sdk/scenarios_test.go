@@ -153,7 +153,7 @@ func TestScenarios(t *testing.T) {
 	g := startGateway(t, c)
 	inNew := func(keyspace string) target {
 		c.Run("ctl", "keyspace", "create", keyspace)
-		return target{c, []string{g.url}, keyspace, timeout}
+		return target{cluster: c, urls: []string{g.url}, keyspace: keyspace, timeout: timeout}
 	}
 	drivers := make(map[string]driver)
 	for _, language := range languages {
@@ -165,7 +165,7 @@ func TestScenarios(t *testing.T) {
 			drivers[name] = released.driver(t, inNew(name), language)
 		}
 	}
-	db := open(t, target{c, nil, "go", timeout})
+	db := open(t, target{cluster: c, keyspace: "go", timeout: timeout})
 	for _, s := range scenarios {
 		for i, e := range s.exchanges {
 			// gc ends the transactions of all keyspaces, so all clients pause for the same one.

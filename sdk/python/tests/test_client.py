@@ -52,6 +52,23 @@ class Blocking(unittest.TestCase):
         for url in "http://ann:secret@localhost/?x", "ann:secret@localhost", "http://ann:@/secret@localhost":
             self.assertRaisesRegex(shoal.InvalidError, "^(?!.*secret).*localhost", shoal.connect, url)
 
+    def test_no_secret_is_sent_unencrypted(self) -> None:
+        self.assertRaisesRegex(shoal.InvalidError, "https", shoal.connect, [URL, "http://127.0.0.1"], tls=TLS)
+        self.assertRaisesRegex(shoal.InvalidError, "https", shoal.connect, "http://127.0.0.1.invalid", token=TOKEN)
+        self.assertRaisesRegex(shoal.InvalidError, "^(?!.*secret).*https", shoal.connect, "http://a:secret@b.invalid")
+        shoal.connect(["http://localhost", "http://127.0.0.1", "http://[::1]", "https://b.invalid"], token=TOKEN)
+
+    def test_the_default_lease_outlasts_a_scheduler_that_hangs(self) -> None:
+        with self.db.lease() as lease, mock.patch("time.monotonic", return_value=time.monotonic() + 21):
+            self.assertFalse(lease.ended)
+
+    def test_a_scan_yields_no_fetched_row_after_close(self) -> None:
+        fill(self.db, ["fetched/1", "fetched/2"])
+        with connect() as db:
+            rows = db.scan("fetched/")
+            next(rows)
+        self.assertRaises(shoal.InvalidError, next, rows)
+
     def test_a_pair_as_a_prefix_gets_advice(self) -> None:
         self.assertRaisesRegex(shoal.InvalidError, "start=", self.db.delete_range, shoal.tuple.range("pair"))
 
@@ -226,6 +243,24 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
     async def test_concurrent_first_reads_share_a_snapshot(self) -> None:
         async with self.db.view() as snapshot:
             self.assertEqual(len(set(await asyncio.gather(*(snapshot.timestamp() for _ in range(4))))), 1)
+
+    async def test_calls_take_effect_in_their_order(self) -> None:
+        async def replace(tx: shoal.aio.Transaction) -> None:
+            tx.put("order/0", "1")
+            before = tx.get_many(["order/0", "order/1"])
+            deletion = tx.delete_range("order/")
+            after = tx.get_many(["order/0", "order/1"])
+            tx.put("order/1", "2")
+            tx.add("order/2", 3)
+            self.assertEqual([row async for row in tx.scan("order/")], want)
+            await deletion
+            self.assertEqual([await before, await after], [[b"1", b"7"], [None, None]])
+
+        want = [(b"order/1", b"2"), (b"order/2", b"3")]
+        for i in 1, 2, 3:
+            await self.db.put(f"order/{i}", "7")
+        await self.db.update(replace)
+        self.assertEqual([row async for row in self.db.scan("order/")], want)
 
     async def test_a_watch_begins_now_and_can_be_cancelled(self) -> None:
         await self.db.put("watched/old", "1")

@@ -28,6 +28,8 @@ NOT_FOUND: Answer = (404, [], b"<html>")
 LONG = 60
 EXPIRED = ssl.create_default_context(cafile=os.environ["SHOAL_CA"])
 EXPIRED.load_cert_chain(os.environ["SHOAL_EXPIRED_CERT"], os.environ["SHOAL_EXPIRED_KEY"])
+SERVER = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+SERVER.load_cert_chain(os.environ["SHOAL_CERT"], os.environ["SHOAL_KEY"])
 BEGIN_WITH_FIRST_URL = mock.patch("random.randrange", return_value=0)
 
 
@@ -65,7 +67,8 @@ class Proxy(http.server.ThreadingHTTPServer):
 
     def __init__(self, test: unittest.TestCase) -> None:
         super().__init__(("127.0.0.1", 0), Request)
-        self.url = f"http://127.0.0.1:{self.server_port}"
+        self.socket = SERVER.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
+        self.url = f"https://127.0.0.1:{self.server_port}"
         self.answer: Callable[[Request], Answer] = Request.forward
         self.holds: Callable[[Request], bool] = lambda _: False
         self.held: queue.Queue[Request] = queue.Queue()
@@ -324,9 +327,8 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
             (await _tasks.Tasks().connect("localhost", self.proxy.server_port, None, 3)).close()
 
     async def test_a_large_request_on_a_closed_connection_logs_nothing(self) -> None:
-        tls, tasks = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), _tasks.Tasks()
-        tls.load_cert_chain(os.environ["SHOAL_CERT"], os.environ["SHOAL_KEY"])
-        server = self.enterContext(tls.wrap_socket(socket.create_server(("127.0.0.1", 0)), server_side=True))
+        tasks = _tasks.Tasks()
+        server = self.enterContext(SERVER.wrap_socket(socket.create_server(("127.0.0.1", 0)), server_side=True))
         connecting = tasks.connect("127.0.0.1", server.getsockname()[1], TLS, LONG)
         connection, (peer, _) = await asyncio.gather(connecting, asyncio.to_thread(server.accept))
         peer.close()

@@ -2,10 +2,11 @@ import { randomUUID } from "node:crypto";
 import { InvalidError, UnavailableError } from "./errors.js";
 import { expect, expectResults, Gateways, undetermined, type Options, type Request } from "./gateways.js";
 import { grant, type Lease } from "./lease.js";
+import { CALL, checkOptions, PUT, RANGE, SCAN } from "./options.js";
 import { Queues } from "./queues.js";
 import { Reader } from "./reader.js";
 import { Run } from "./run.js";
-import { inSteps, type Row, type ScanOptions } from "./scan.js";
+import { inSteps, scan, type Row, type ScanOptions } from "./scan.js";
 import type { CallOptions } from "./scope.js";
 import { Snapshot, type PutOptions, type Transaction } from "./transaction.js";
 import { Updates, type Attempt } from "./update.js";
@@ -24,6 +25,8 @@ export interface ViewOptions extends CallOptions {
   hold?: boolean;
 }
 
+// Two thirds of it outlast the replacement of a scheduler that hangs, and a lease is renewed after one third.
+const LEASE_TTL = 30_000;
 // One transaction of deleteRange deletes this many keys, or keys with this many bytes.
 const STEP_KEYS = 1000;
 const STEP_BYTES = 512 << 10;
@@ -32,7 +35,7 @@ const HOLD_PAUSE = 60_000;
 
 /** Returns a DB that uses one of these gateways, and the next one after a failure. It sends no request. */
 export function connect(urls: string | readonly string[], options: Options = {}): DB {
-  return new DB(new Gateways(urls, options));
+  return new DB(new Gateways(urls, checkOptions(options, ["keyspace", "token", "tls", "timeoutMs"])));
 }
 
 function levelOf({ stale = false, at }: ViewOptions): Record<string, string> {
@@ -81,7 +84,8 @@ export class DB implements AsyncDisposable {
 
   /** Closes the connections. Calls in progress fail. Leases are no longer renewed, and expire. */
   close(): Promise<void> {
-    return this.#gateways.close();
+    this.#gateways.close();
+    return Promise.resolve();
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -95,7 +99,7 @@ export class DB implements AsyncDisposable {
    * most one run are applied. After any error but UndeterminedError, none are.
    */
   async update<T>(fn: (tx: Transaction) => T | Promise<T>, options: CallOptions = {}): Promise<T> {
-    return this.#updates.run(fn, this.#gateways.scope.with(options));
+    return this.#updates.run(fn, this.#gateways.scope.with(checkOptions(options, CALL)));
   }
 
   /** Calls a hook after each run of an update. The hook is not awaited, and its exception only causes a warning. */
@@ -105,6 +109,7 @@ export class DB implements AsyncDisposable {
 
   /** Runs a function once on a snapshot of the present, or of an earlier timestamp. It has no conflicts. */
   async view<T>(fn: (snapshot: Snapshot) => T | Promise<T>, options: ViewOptions = {}): Promise<T> {
+    checkOptions(options, ["at", "stale", "hold"], CALL);
     const at = options.at === undefined ? undefined : values.toTimestamp(options.at);
     const run = this.#begin(options, levelOf(options), at);
     const holding = options.hold ? await hold(run.reader) : undefined;
@@ -139,12 +144,14 @@ export class DB implements AsyncDisposable {
 
   /** Snapshot.scan in a view of its own. */
   scan(options: ScanOptions & CallOptions = {}): AsyncGenerator<Row, void> {
-    return new Snapshot(this.#begin(options)).scan(options);
+    const run = this.#begin(checkOptions(options, SCAN, CALL));
+    return inSteps(run, scan(run, options, false, false));
   }
 
   /** Transaction.put in a transaction of its own. */
-  put(key: Data, value: Data, options?: PutOptions & CallOptions): Promise<void> {
-    return this.update((tx) => tx.put(key, value, options), options);
+  async put(key: Data, value: Data, options: PutOptions & CallOptions = {}): Promise<void> {
+    const { ttlMs, lease, signal, timeoutMs } = checkOptions(options, PUT, CALL);
+    return this.update((tx) => tx.put(key, value, { ttlMs, lease }), { signal, timeoutMs });
   }
 
   /** Transaction.delete in a transaction of its own. */
@@ -158,7 +165,7 @@ export class DB implements AsyncDisposable {
   }
 
   /** Adds to a counter, and returns the sum. A key with a TTL keeps its deadline, and any other key gets ttlMs. */
-  async addWithTTL(key: Data, n: bigint | number, ttlMs: number, options?: CallOptions): Promise<bigint> {
+  async addWithTTL(key: Data, n: bigint | number, ttlMs: number, options: CallOptions = {}): Promise<bigint> {
     const [name, ttl] = [values.toKey(key), values.toSeconds(ttlMs)];
     const ops = [{ op: "add", key: values.encodeKey(name), by: String(values.int64(n, name)), ttl }];
     const parse = ({ results }: { results: [{ key: string; value: string }] }) => {
@@ -167,7 +174,7 @@ export class DB implements AsyncDisposable {
     };
     const headers = { "Idempotency-Key": randomUUID() };
     const request: Request<bigint> = { method: "POST", path: "/atomic", headers, body: JSON.stringify({ ops }), parse };
-    const scope = this.#gateways.scope.with(options);
+    const scope = this.#gateways.scope.with(checkOptions(options, CALL));
     const leave = await this.#adders.enter(this.#gateways.retries(scope), name);
     if (!leave) {
       scope.throwIfAborted();
@@ -186,6 +193,7 @@ export class DB implements AsyncDisposable {
    * has deleted some keys, it throws UndeterminedError, and can be repeated.
    */
   async deleteRange(options: RangeOptions & CallOptions): Promise<number> {
+    checkOptions(options, RANGE, CALL);
     const [range, scope] = [values.toDeletedRange(options), this.#gateways.scope.with(options)];
     let deleted = 0;
     try {
@@ -209,12 +217,13 @@ export class DB implements AsyncDisposable {
    * every five seconds. TooOldError means that changes are missing: scan again, and watch from there.
    */
   watch(options: WatchOptions = {}): AsyncGenerator<Batch, void> {
-    const run = this.#begin({ signal: options.signal });
+    const run = this.#begin({ signal: checkOptions(options, RANGE, ["key", "after", "signal"]).signal });
     return inSteps(run, watch(run.reader, options));
   }
 
-  /** Makes a lease. ttlMs is whole seconds, and should exceed the outages that the lease must survive. */
+  /** Makes a lease. ttlMs is whole seconds, by default 30. The lease survives an outage of two thirds of it. */
   async lease(options: CallOptions & { ttlMs?: number } = {}): Promise<Lease> {
-    return grant(this.#gateways, options.ttlMs ?? 10_000, this.#gateways.scope.with(options));
+    checkOptions(options, ["ttlMs"], CALL);
+    return grant(this.#gateways, options.ttlMs ?? LEASE_TTL, this.#gateways.scope.with(options));
   }
 }

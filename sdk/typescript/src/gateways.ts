@@ -2,7 +2,8 @@
 
 import type { SecureContextOptions } from "node:tls";
 import * as errors from "./errors.js";
-import { Address, refusesCertificate, type Header, type Message, type NoResponse, type Response } from "./http.js";
+import { Address, notBefore, refusesCertificate } from "./http.js";
+import type { Header, Message, NoResponse, Response } from "./http.js";
 import { Queues } from "./queues.js";
 import { Backoff, Scope } from "./scope.js";
 
@@ -33,6 +34,8 @@ export interface Request<T> {
   began?: number;
   /** Is set if a copy has an unknown outcome, and so may still be applied. */
   inDoubt?: boolean;
+  /** The last failure at each address, by the index of the address. */
+  failures?: Map<number, Failure>;
 }
 
 interface Failure {
@@ -42,8 +45,8 @@ interface Failure {
   /** Is undefined unless a gateway has answered. */
   code?: string;
   rolledBack?: boolean;
-  /** Is set if no gateway has answered: the address of a proxy, or of a connection that has failed. */
-  address?: Address;
+  /** The monotonic time at which the answer's Retry-After ends. */
+  notBefore?: number;
 }
 
 type Result<T> = { value: T } | Failure;
@@ -60,7 +63,9 @@ const SHORT_CALL = 2000;
 const LARGE_BODY = 256 << 10;
 const SLOW_BYTES_PER_MS = 128;
 const LONGEST_ATTEMPT = 60_000;
-const MAX_BODY = 16 << 20;
+// A gateway gets at most this share of the remaining time, so that its error arrives before the call ends. Otherwise a
+// throttled keyspace would look like an outage.
+const GATEWAY_SHARE = 0.9;
 // The client leaves a gateway when aborted requests have waited this long for it since its last answer.
 // A request whose call's own timeout ends counts as aborted, because that may be too short for any gateway.
 // Concurrent waits count once. Otherwise 64 requests that are aborted after 20 ms would exceed the limit.
@@ -101,7 +106,7 @@ const BY_PROXY_STATUS: Record<number, typeof errors.ShoalError> = {
   431: errors.TooLargeError,
 };
 // These statuses mean that the request is wrong or its sender lacks a right. The refused copy has had no effect.
-const REFUSALS = [400, 401, 403, 410, 413];
+const REFUSALS = [400, 401, 403, 410, 413, 414, 431];
 
 export const isTemporary = (error: unknown) =>
   [errors.ConflictError, errors.UnavailableError, errors.ThrottledError].some((kind) => error instanceof kind);
@@ -132,21 +137,22 @@ function attemptTime(request: Request<unknown>, available: number, hasDeadline: 
   return Math.min(bySize, Math.max(least, available / 2));
 }
 
-function parseRefusal(status: number, body: { code: string; error: string; key?: string; rolled_back?: boolean }) {
+function parseRefusal(response: Response, body: { code: string; error: string; key?: string; rolled_back?: boolean }) {
   const Kind = BY_CODE[body.code];
   expect(Kind && typeof body.error === "string");
   const error = new Kind(body.error);
   if (error instanceof errors.ConflictError && body.key) error.key = Buffer.from(body.key, "base64");
-  return { error, sent: true, status, code: body.code, rolledBack: body.rolled_back };
+  const [{ status }, { code, rolled_back: rolledBack }] = [response, body];
+  return { error, sent: true, status, code, rolledBack, notBefore: notBefore(response) };
 }
 
 function noAnswer(address: Address, { cause, sent }: NoResponse): Failure {
   if (refusesCertificate(cause)) {
     const text = `${address.name} refuses the client's certificate, which must be valid and of the cluster's authority`;
-    return { error: new errors.DeniedError(`${text}: ${cause.code}`, { cause }), sent: false, status: 0, address };
+    return { error: new errors.DeniedError(`${text}: ${cause.code}`, { cause }), sent: false, status: 0 };
   }
   const text = `no answer from ${address.name}: ${cause.message || cause.code}`;
-  return { error: new errors.UnavailableError(text, { cause }), sent, status: 0, address };
+  return { error: new errors.UnavailableError(text, { cause }), sent, status: 0 };
 }
 
 export class Gateways {
@@ -155,7 +161,11 @@ export class Gateways {
   readonly scope = new Scope([this.#closed.signal]);
   readonly #addresses: Address[];
   readonly #space: string;
-  readonly #headers: Record<string, string> = { "Content-Type": "application/json", "User-Agent": "shoal-typescript" };
+  readonly #headers: Record<string, string> = {
+    "Accept-Encoding": "identity",
+    "Content-Type": "application/json",
+    "User-Agent": "shoal-typescript",
+  };
   readonly #requests = new Queues(MAX_REQUESTS);
   #current: number;
   #hasServed = false;
@@ -163,7 +173,7 @@ export class Gateways {
   #countedUntil = 0;
 
   constructor(urls: string | readonly string[], { keyspace, token, tls, timeoutMs = 30_000 }: Options) {
-    this.#addresses = [urls].flat().map((url) => new Address(url, tls));
+    this.#addresses = [urls].flat().map((url) => new Address(url, tls, token !== undefined));
     if (this.#addresses.length === 0 || !(timeoutMs > 0)) {
       throw new errors.InvalidError("a DB needs at least one URL, and a timeout above 0");
     }
@@ -178,9 +188,9 @@ export class Gateways {
     this.#current = Math.floor(Math.random() * this.#addresses.length);
   }
 
-  async close(): Promise<void> {
+  close(): void {
     this.#closed.abort(new errors.InvalidError("the DB is closed"));
-    await Promise.all(this.#addresses.map((address) => address.close()));
+    for (const address of this.#addresses) address.close();
   }
 
   /** Returns the scope in which a call may begin attempts. The DB's timeout ends no attempt in progress. */
@@ -198,20 +208,17 @@ export class Gateways {
   /** Repeats a request that is harmless to repeat. */
   async call<T>(request: Request<T>, scope: Scope): Promise<T> {
     scope.check();
-    const [retries, backoff, refusing] = [this.retries(scope), new Backoff(20, 1000), new Set<Address>()];
-    for (let outage: errors.ShoalError | undefined; ; ) {
+    const [retries, backoff] = [this.retries(scope), new Backoff(20, 1000)];
+    for (;;) {
       const result = await this.#send(request, scope, retries);
       if ("value" in result) return result.value;
-      if (!this.isOutage(result.error)) {
-        // A proxy or a handshake refuses only at its own URL, so the other URLs may still work.
-        if (result.address) refusing.add(result.address);
-        if (!result.address || refusing.size === this.#addresses.length) throw result.error;
-      } else if (!outage || result.code || !scope.ended) {
-        outage = result.error; // an attempt that the timeout has cut short explains less than the previous one
-      }
-      if (!(await backoff.pause(retries))) {
+      // A proxy or a handshake refuses only at its own URL, so the other URLs may still work.
+      const refusing = [...(request.failures?.values() ?? [])].filter(({ error }) => !this.isOutage(error));
+      const isFinal = result.code || refusing.length === this.#addresses.length;
+      if (isFinal && !this.isOutage(result.error)) throw result.error;
+      if (!(await backoff.pause(retries, this.#retryAfter(request)))) {
         scope.throwIfAborted();
-        throw outage ?? result.error;
+        throw this.#cause(request, result);
       }
     }
   }
@@ -219,9 +226,6 @@ export class Gateways {
   /** Returns the timestamp of a commit. After any error but UndeterminedError, it never takes effect. */
   async commit(fields: { ops: { key: string }[] }, scope: Scope): Promise<bigint> {
     const body = JSON.stringify(fields);
-    if (body.length > MAX_BODY) {
-      throw new errors.TooLargeError(`the reads and writes have more than ${MAX_BODY >> 20} MiB as JSON: divide them`);
-    }
     const parse = (answer: { results: { key: string }[]; timestamp: string }) => {
       expectResults(answer.results, fields.ops);
       return BigInt(answer.timestamp);
@@ -231,7 +235,7 @@ export class Gateways {
     const stop = scope.onEnd(() => setTimeout(() => late.abort(), GRACE).unref());
     try {
       const settling = this.scope.with({ signal: late.signal, timeoutMs: scope.remaining + GRACE });
-      return await this.#settle({ method: "POST", path: "/atomic", body, parse }, settling);
+      return await this.#settle({ method: "POST", path: "/atomic", body, parse }, scope, settling);
     } catch (error) {
       if (isTemporary(error)) scope.throwIfAborted();
       throw error;
@@ -242,19 +246,42 @@ export class Gateways {
 
   /**
    * All copies of a commit have one outcome, and only a success or an error with rolled_back reports it. Any other
-   * error is about its own copy: 429 may be the answer to a repetition whose original has committed.
+   * error is about its own copy, so it ends no doubt about an earlier copy whose answer was lost.
    */
-  async #settle(request: Request<bigint>, scope: Scope): Promise<bigint> {
-    const [retries, backoff] = [this.retries(scope), new Backoff(20, 1000)];
-    for (let sent = false; ; ) {
-      const result = await this.#send(request, scope, retries);
+  async #settle(request: Request<bigint>, scope: Scope, late: Scope): Promise<bigint> {
+    const [backoff, inTime, afterDoubt] = [new Backoff(20, 1000), this.retries(scope), this.retries(late)];
+    // Only a doubt justifies a copy after the call's end: the end of the grace could cut it, and cause a doubt.
+    const retries = () => (request.inDoubt ? afterDoubt : inTime);
+    for (;;) {
+      const result = await this.#send(request, late, retries());
       if ("value" in result) return result.value;
-      if (result.rolledBack || (REFUSALS.includes(result.status) && !sent)) throw result.error;
-      sent ||= result.sent;
-      if (result.error instanceof errors.TooOldError || !(await backoff.pause(retries))) {
-        throw sent ? undetermined("the commit may be applied now or later", result.error) : result.error;
+      const { error, status, rolledBack } = result;
+      if (rolledBack || (REFUSALS.includes(status) && !request.inDoubt)) throw error;
+      if (error instanceof errors.TooOldError || !(await backoff.pause(retries(), this.#retryAfter(request)))) {
+        if (request.inDoubt) throw undetermined("the commit may be applied now or later", error);
+        throw this.#cause(request, result);
       }
     }
+  }
+
+  /** Explains a timeout. A gateway that throttles the client is no outage, although another gateway is down. */
+  #cause({ failures }: Request<unknown>, last: Failure): errors.ShoalError {
+    const all = [...(failures?.values() ?? [])];
+    if (all.includes(last)) all.unshift(last);
+    return (all.find(({ code }) => code) ?? all.find(({ error }) => this.isOutage(error)) ?? last).error;
+  }
+
+  /** Returns the current address, unless a Retry-After lets another one get the request sooner. */
+  #nextAddress({ failures }: Request<unknown>): number {
+    if (!failures) return this.#current;
+    const now = performance.now();
+    const free = (index: number) => Math.max(now, failures.get(index)?.notBefore ?? 0);
+    const inTurn = this.#addresses.map((_, i) => (this.#current + i) % this.#addresses.length);
+    return inTurn.reduce((best, index) => (free(index) < free(best) ? index : best));
+  }
+
+  #retryAfter(request: Request<unknown>): number {
+    return Math.max(0, (request.failures?.get(this.#nextAddress(request))?.notBefore ?? 0) - performance.now());
   }
 
   /** Sends one copy of a request. */
@@ -264,16 +291,18 @@ export class Gateways {
       const text = `the call has waited behind ${MAX_REQUESTS} other requests of this DB until its time was over`;
       return { error: new errors.UnavailableError(text), sent: false, status: 0 };
     }
-    const index = this.#current;
+    const index = this.#nextAddress(request);
     request.began = performance.now();
-    const result = await this.#exchange(this.#addresses[index]!, request, scope).finally(leave);
+    const result = await this.#exchange(this.#addresses[index]!, request, scope, retries).finally(leave);
     if (index === this.#current && ("value" in result || result.code)) this.#resetSilence();
     if ("value" in result) {
       this.#hasServed = true;
       return result;
     }
     const { error, sent, status, code } = result;
-    request.inDoubt ||= sent && (!code || code === "undetermined") && !REFUSALS.includes(status);
+    request.inDoubt ||= sent && (!code || code === "undetermined") && !REFUSALS.includes(status) && status !== 429;
+    // A copy that the timeout has cut short explains nothing.
+    if (code || !scope.ended) (request.failures ??= new Map()).set(index, result);
     const unfit = !code || error instanceof errors.UnavailableError || error instanceof errors.ThrottledError;
     if (scope.ended) this.#countSilence(index, request);
     else if (unfit) this.#moveOn(index);
@@ -298,19 +327,24 @@ export class Gateways {
     this.#resetSilence();
   }
 
-  async #exchange<T>(address: Address, request: Request<T>, scope: Scope): Promise<Result<T>> {
+  async #exchange<T>(address: Address, request: Request<T>, scope: Scope, retries: Scope): Promise<Result<T>> {
     const { method, params = {}, body, wait = 0 } = request;
-    const available = Math.max(250, this.retries(scope).remaining);
-    const limit = Math.ceil(attemptTime(request, available, scope.deadline < Infinity));
+    const hasDeadline = scope.deadline < Infinity;
+    const available = Math.max(250, hasDeadline ? retries.remaining * GATEWAY_SHARE : this.timeout);
+    const limit = Math.ceil(attemptTime(request, available, hasDeadline));
     let path = `${this.#space}${request.path}?encoding=base64&timeout=${Math.min(limit, LONGEST_ATTEMPT)}ms`;
     for (const [name, value] of Object.entries(params)) path += `&${name}=${encodeURIComponent(value)}`;
-    const headers = { ...this.#headers, ...request.headers };
+    const headers = request.headers ? { ...this.#headers, ...request.headers } : this.#headers;
     const response = await address.exchange({ method, path, headers, body }, scope, wait + limit * 1.25);
     if ("cause" in response) return noAnswer(address, response);
     try {
       const { status, header, text } = response;
       const answer = (status === 204 ? undefined : JSON.parse(text)) as never;
-      return status < 300 ? { value: request.parse(answer, header) } : parseRefusal(status, answer);
+      if (status >= 300) return parseRefusal(response, answer);
+      const [value, keyspaceID] = [request.parse(answer, header), header("shoal-keyspace-id")];
+      // With this header, a gateway refuses the client if another keyspace has got the name of its keyspace.
+      if (keyspaceID) this.#headers["Shoal-Keyspace-Id"] = keyspaceID;
+      return { value };
     } catch (error) {
       if (error instanceof errors.UnsupportedError) return { error, sent: true, status: 200, code: "unsupported" };
       return this.#foreign(address, response);
@@ -318,13 +352,14 @@ export class Gateways {
   }
 
   /** Classifies a proxy's answer. A 404 means a wrong URL before the first success, and an outage afterwards. */
-  #foreign(address: Address, { status, text }: Response): Failure {
+  #foreign(address: Address, response: Response): Failure {
+    const { status, text } = response;
     const wrongURL = status >= 300 && status < 500 && !this.#hasServed;
     const Kind = BY_PROXY_STATUS[status] ?? (wrongURL ? errors.InvalidError : errors.UnavailableError);
     // The body of a success may have values, which do not belong in a log.
     const advice = "a proxy must pass the gateway's answers on, with ETag and the headers that begin with Shoal-";
     const detail = status < 300 ? advice : JSON.stringify(text.slice(0, 200));
     const error = new Kind(`${address.name} answers with status ${status}, and not as a gateway: ${detail}`);
-    return { error, sent: true, status, address };
+    return { error, sent: true, status, notBefore: notBefore(response) };
   }
 }

@@ -1,9 +1,10 @@
-// One request, through undici's dispatcher. fetch costs three times as much processor time. It also hides whether a
+// One request, through Node's HTTP client. fetch costs three times as much processor time. It also hides whether a
 // request has left the process, on which the outcome of a commit depends.
 
+import * as http from "node:http";
+import * as https from "node:https";
 import { Readable } from "node:stream";
 import { createSecureContext, type SecureContextOptions } from "node:tls";
-import { buildConnector, Pool } from "undici";
 import { InvalidError } from "./errors.js";
 import { LONGEST_TIMER, type Scope } from "./scope.js";
 
@@ -36,102 +37,94 @@ const CONNECT_TIMEOUT = 3000;
 const PART = 64 << 10;
 const MAX_ANSWER = 500 << 20;
 
-function* partsOf(body: string): Generator<Buffer> {
-  for (let start = 0; start < body.length; start += PART) yield Buffer.from(body.slice(start, start + PART));
-}
-
-function find(namesAndValues: Buffer[], name: string): string | undefined {
-  const at = namesAndValues.findIndex((item, i) => i % 2 === 0 && item.toString().toLowerCase() === name);
-  return at < 0 ? undefined : namesAndValues[at + 1]?.toString();
+function* partsOf(body: string): Generator<string> {
+  for (let start = 0; start < body.length; start += PART) yield body.slice(start, start + PART);
 }
 
 /**
  * Whether the server has ended the handshake because of the client's certificate, and so has read no request. With
  * TLS 1.3, the client learns that only when it reads the answer to its first request.
  */
-export function refusesCertificate({ code = "" }: NodeJS.ErrnoException): boolean {
-  return /ALERT_.*(CERTIFICATE|UNKNOWN_CA)/.test(code);
+export function refusesCertificate({ code = "", message }: NodeJS.ErrnoException): boolean {
+  return /alert[_ ].*(certificate|unknown[_ ]ca)/i.test(code === "EPROTO" ? message : code);
 }
 
-function connector(tls: SecureContextOptions | undefined): buildConnector.connector {
-  const connect = buildConnector({ timeout: CONNECT_TIMEOUT, ...(tls && { secureContext: createSecureContext(tls) }) });
-  return (options, done) =>
-    connect(options, (...result) => {
-      // An alert of TLS does not close the socket, and undici would report only the end that follows. The socket must
-      // stay open until that end: undici may not listen to it yet, and would then wait for it without end.
-      const socket = result[1];
-      socket?.once("error", (alert: Error) => socket.prependOnceListener("end", () => socket.destroy(alert)));
-      done(...result);
-    });
+/** Returns the monotonic time until which a server has asked its client to wait, or 0. */
+export function notBefore({ header }: Response): number {
+  const text = header("retry-after") ?? "";
+  return performance.now() + (/^\d+$/.test(text) ? 1000 * Number(text) : Date.parse(text) - Date.now()) || 0;
 }
 
 /** The URL of a gateway, with its connections. */
 export class Address {
   readonly name: string;
   readonly #root: string;
-  readonly #pool: Pool;
+  readonly #agent: http.Agent;
+  readonly #server: { protocol: string; hostname: string; port: string };
 
-  constructor(url: string, tls: SecureContextOptions | undefined) {
+  constructor(url: string, tls: SecureContextOptions | undefined, hasToken: boolean) {
     if (!/^https?:\/\/[^?#@]+$/.test(url) || !URL.canParse(url)) {
       const withoutPassword = JSON.stringify(String(url).replace(/^(\w+:\/\/)?.*@/s, "$1***@"));
       throw new InvalidError(`${withoutPassword} is not the URL of a gateway, such as http://127.0.0.1:8379`);
     }
-    const { host, origin, pathname } = new URL(url);
+    const { protocol, host, hostname, port, pathname } = new URL(url);
+    if (protocol === "http:" && tls) {
+      throw new InvalidError(`tls is set, but ${url} would not be encrypted: use https://`);
+    }
+    if (protocol === "http:" && hasToken && !/^(localhost|127(\.\d+){3}|\[::1\])$/.test(hostname)) {
+      throw new InvalidError(`${url} would get the token unencrypted: use https://`);
+    }
     this.name = host;
     this.#root = pathname.replace(/(\/v1)?\/*$/, "") + "/v1";
-    const connect = connector(tls);
-    this.#pool = new Pool(origin, { connect, headersTimeout: 0, bodyTimeout: 0, maxResponseSize: MAX_ANSWER });
+    this.#server = { protocol, hostname: hostname.replace(/^\[|\]$/g, ""), port };
+    const options = { keepAlive: true, ...(tls && { secureContext: createSecureContext(tls) }) };
+    this.#agent = protocol === "http:" ? new http.Agent(options) : new https.Agent(options);
   }
 
-  close(): Promise<void> {
-    return this.#pool.destroy();
+  close(): void {
+    this.#agent.destroy();
   }
 
   /** Sends a request once. It gives up when the scope ends, or no byte moves for `silence` milliseconds. */
-  exchange({ method, path, headers, body }: Message, scope: Scope, silence: number): Promise<Response | NoResponse> {
-    const large = body !== undefined && body.length > PART;
-    const request = {
-      method,
-      path: this.#root + path,
-      headers: large ? { ...headers, "Content-Length": String(body.length) } : headers,
-      body: large ? Readable.from(partsOf(body)) : body,
-    };
+  exchange(message: Message, scope: Scope, silence: number): Promise<Response | NoResponse> {
+    const [{ protocol, hostname, port }, { method, body = "" }] = [this.#server, message];
+    // Node sends a list of headers as it is, which costs less than an object.
+    const headers = ["Host", this.name, "Content-Length", String(body.length)];
+    for (const name in message.headers) headers.push(name, message.headers[name]!);
+    const path = this.#root + message.path;
+    const request = http.request({ protocol, hostname, port, agent: this.#agent, method, path, headers });
     return new Promise((resolve) => {
-      const parts: Buffer[] = [];
-      let head: Omit<Response, "text">;
-      let abort: (() => void) | undefined;
-      let settled = false;
+      let sent = false;
       const settle = (result: Response | NoResponse) => {
-        settled = true;
         clearTimeout(timer);
+        clearTimeout(connecting);
         stop();
+        if ("cause" in result || !request.writableFinished) request.destroy();
         resolve(result);
       };
-      const fail = (cause: Error) => settle({ cause, sent: abort !== undefined });
-      const giveUp = () => {
-        fail(new Error(scope.aborted ? "the call was aborted" : "the time is over"));
-        abort?.();
-      };
+      const fail = (cause: Error) => settle({ cause, sent });
+      const giveUp = () => fail(new Error(scope.aborted ? "the call was aborted" : "the time is over"));
       const timer = setTimeout(giveUp, Math.min(silence, LONGEST_TIMER));
+      const connecting = request.reusedSocket ? undefined : setTimeout(() => sent || giveUp(), CONNECT_TIMEOUT);
       const stop = scope.onEnd(giveUp);
-      this.#pool.dispatch(request, {
-        onConnect(abortRequest) {
-          if (settled) abortRequest();
-          abort = abortRequest;
-        },
-        onBodySent: () => timer.refresh(),
-        onHeaders(status, namesAndValues) {
-          head = { status, header: (name) => find(namesAndValues, name) };
-          return true;
-        },
-        onData(part) {
-          timer.refresh();
-          parts.push(part);
-          return true;
-        },
-        onComplete: () => settle({ ...head, text: Buffer.concat(parts).toString() }),
-        onError: fail,
+      request.on("error", fail).on("socket", (socket) => {
+        if (request.reusedSocket) sent = true;
+        else socket.prependOnceListener(protocol === "http:" ? "connect" : "secureConnect", () => (sent = true));
       });
+      request.on("response", (response) => {
+        const header = (name: string) => response.headers[name]?.toString();
+        let text = "";
+        response.setEncoding("utf8").on("error", fail);
+        response.on("end", () => settle({ status: response.statusCode!, header, text }));
+        response.on("data", (part: string) => {
+          timer.refresh();
+          text += part;
+          if (text.length > MAX_ANSWER) fail(new Error(`the answer has more than ${MAX_ANSWER >> 20} MiB`));
+        });
+      });
+      if (body.length <= PART) return void request.end(body);
+      request.on("drain", () => timer.refresh());
+      Readable.from(partsOf(body)).pipe(request);
     });
   }
 }

@@ -2,6 +2,7 @@ import { setMaxListeners } from "node:events";
 import { LeaseEndedError } from "./errors.js";
 import { expect, GRACE, type Gateways, type Request } from "./gateways.js";
 import { Locks, type Lock } from "./locks.js";
+import { CALL, checkOptions } from "./options.js";
 import { Scope, type CallOptions } from "./scope.js";
 import { toKey, toSeconds, type Data } from "./values.js";
 
@@ -82,6 +83,7 @@ export class Lease implements AsyncDisposable {
 
   /** Ends the lease, and deletes its keys and locks. After an error it expires. */
   async revoke(options: CallOptions = {}): Promise<void> {
+    checkOptions(options, CALL);
     this.end("the lease was revoked");
     const [parse, scope] = [(body: unknown) => expect(body === undefined), this.#gateways.scope.with(options)];
     try {
@@ -103,6 +105,6 @@ export class Lease implements AsyncDisposable {
    * releases it in the background.
    */
   async lock(name: Data, options: CallOptions = {}): Promise<Lock> {
-    return this.#locks.take(toKey(name), this.#scope.with(options));
+    return this.#locks.take(toKey(name), this.#scope.with(checkOptions(options, CALL)));
   }
 }

@@ -8,6 +8,7 @@ import { LeaseEndedError, LockedError, LockLostError } from "./errors.js";
 import { expect, POLL, undetermined, type Gateways, type Request } from "./gateways.js";
 import type { Header } from "./http.js";
 import type { Lease } from "./lease.js";
+import { CALL, checkOptions } from "./options.js";
 import { Queues, type Leave } from "./queues.js";
 import { Reader, type Stored } from "./reader.js";
 import type { Run } from "./run.js";
@@ -235,6 +236,7 @@ export class Lock implements AsyncDisposable {
 
   /** Deletes the key, or throws LockLostError. After UndeterminedError, the client continues in the background. */
   async release(options: CallOptions = {}): Promise<void> {
+    checkOptions(options, CALL);
     if (this.#released) return;
     if (this.signal.aborted) throw this.#loss();
     const [scope, repeated] = [this.#locks.scope.with(options), this.#releaseBegan];

@@ -4,7 +4,9 @@ import type { Header } from "./http.js";
 import type { Scope } from "./scope.js";
 import { decodeKey, decodeValue, encodeKey, encodeRange, type Key } from "./values.js";
 
+// A batch of gets has at most this many keys, and keys with this many bytes, which fit a proxy's limit of 1 MiB.
 const MAX_BATCH = 1000;
+const MAX_BATCH_BYTES = 512 << 10;
 // Longer bounds of a scan go into the body, because proxies limit a URL to about 8 KiB, and escapes may triple them.
 const MAX_URL_KEYS = 2 << 10;
 const HOLDS_RAW_KEYS =
@@ -91,8 +93,9 @@ export class Reader {
 
   async get(keys: Iterable<Key>): Promise<Map<Key, Stored>> {
     const [distinct, found] = [[...new Set(keys)], new Map<Key, Stored>()];
-    for (let i = 0; i < distinct.length; i += MAX_BATCH) {
-      for (const row of await this.#batch(distinct.slice(i, i + MAX_BATCH))) found.set(...row);
+    const step = distinct.reduce((most, key) => Math.min(most, Math.floor(MAX_BATCH_BYTES / key.length)), MAX_BATCH);
+    for (let i = 0; i < distinct.length; i += step) {
+      for (const row of await this.#batch(distinct.slice(i, i + step))) found.set(...row);
     }
     return found;
   }

@@ -43,6 +43,8 @@ const total = (sizes: number[]) => sizes.reduce((sum, size) => sum + size, 0);
 /** One run of a transaction: it reads a snapshot, records what it has read, and keeps its writes until the commit. */
 export class Run {
   readonly writes = new Map<Key, Write>();
+  /** The ranges whose deletion still looks for the stored keys. Only later writes have keys in them. */
+  readonly deleting = new Set<Range>();
   readonly ranges: Range[] = [];
   readonly #keys = new Set<Key>();
   /** The least of the leases with which the run has put keys. */
@@ -100,8 +102,13 @@ export class Run {
     }
   }
 
+  /** Returns the run's own write of a key. */
+  own(key: Key): Write | undefined {
+    return this.writes.get(key) ?? (values.anyContains(this.deleting, key) ? {} : undefined);
+  }
+
   async get(keys: Key[], conflicts: boolean): Promise<Stored[]> {
-    const own = keys.map((key) => this.writes.get(key));
+    const own = keys.map((key) => this.own(key));
     const needed = keys.filter((_, i) => !own[i] || own[i].operations);
     if (conflicts) for (const key of needed) this.#keys.add(key);
     const found = await this.reader.get(needed);

@@ -2,7 +2,7 @@
 
 import { InvalidError } from "./errors.js";
 import type { Stored } from "./reader.js";
-import { over, type Run, type Write } from "./run.js";
+import { over, Run, type Write } from "./run.js";
 import * as values from "./values.js";
 import type { Key, Range, RangeOptions } from "./values.js";
 
@@ -26,10 +26,17 @@ export interface Entry extends Row {
   version: bigint | undefined;
 }
 
-/** Makes each request for an item a step of a run. A generator alone would look complete after its first error. */
+/**
+ * Makes each request for an item a step of a run. A generator alone would look complete after its first error, and
+ * would yield the items that it has already fetched although its signal is aborted.
+ */
 export function inSteps<T>(run: Run, items: AsyncGenerator<T, void>): AsyncGenerator<T, void> {
   const next = items.next.bind(items);
-  items.next = () => run.asyncStep(next);
+  items.next = () =>
+    run.asyncStep(() => {
+      run.reader.scope.throwIfAborted();
+      return next();
+    });
   return items;
 }
 
@@ -63,11 +70,13 @@ async function* merge(run: Run, whole: Range, options: ScanOptions, versions: bo
   };
   const own = [...run.writes].filter(([key]) => values.contains(whole, key));
   own.sort(([a], [b]) => (precedes(a, b) ? 1 : -1)); // the next write is the last element
+  const deleted = [...run.deleting];
   const position: Record<string, string> = values.encodeRange(whole);
   const flags = { reverse: String(reverse), keys_only: String(keysOnly), versions: String(versions) };
   for (let size = limit; ; size *= 4) {
     const { rows, cursor } = await run.reader.page(position, { ...flags, limit: String(Math.min(size, LARGEST_PAGE)) });
     for (const [key, stored] of rows) {
+      if (values.anyContains(deleted, key)) continue;
       while (own.length > 0 && precedes(own.at(-1)![0], key)) yield apply(own.pop()!);
       yield own.at(-1)?.[0] === key ? apply(own.pop()!, stored.value) : [key, stored];
     }
@@ -75,4 +84,16 @@ async function* merge(run: Run, whole: Range, options: ScanOptions, versions: bo
     position.cursor = cursor;
   }
   for (const write of own.reverse()) yield apply(write);
+}
+
+/** Deletes a range. It takes effect at once for the later calls of the run, and then looks for the stored keys. */
+export async function deleteRange(run: Run, range: Range): Promise<void> {
+  if (!values.contains(range, range.start)) return;
+  for (const key of run.writes.keys()) if (values.contains(range, key)) run.write(key, {});
+  run.ranges.push(range);
+  run.deleting.add(range);
+  for await (const [key] of merge(new Run(run.reader), range, { keysOnly: true }, false)) {
+    if (!run.writes.has(key)) run.step(() => run.write(key, {}));
+  }
+  run.deleting.delete(range);
 }

@@ -110,8 +110,8 @@ export class Backoff {
   ) {}
 
   /** Waits before another attempt, and reports whether the scope allows it. */
-  pause(scope: Scope): Promise<boolean> {
-    const pause = Math.random() * this.limit;
+  pause(scope: Scope, least = 0): Promise<boolean> {
+    const pause = least + Math.random() * this.limit;
     this.limit = Math.min(2 * this.limit, this.longest);
     return scope.sleep(pause);
   }

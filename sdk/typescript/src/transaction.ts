@@ -1,8 +1,9 @@
 import { InvalidError } from "./errors.js";
 import type { Lease } from "./lease.js";
 import type { Lock } from "./locks.js";
+import { checkOptions, PUT, RANGE, SCAN } from "./options.js";
 import { combine, type Run } from "./run.js";
-import { inSteps, scan, type Entry, type Row, type ScanOptions } from "./scan.js";
+import { deleteRange, inSteps, scan, type Entry, type Row, type ScanOptions } from "./scan.js";
 import * as values from "./values.js";
 import type { Data, Operation, RangeOptions } from "./values.js";
 
@@ -57,16 +58,24 @@ export class Snapshot {
    * row. A transaction depends only on the part of the range that it has seen.
    */
   scan(options: ScanOptions = {}): AsyncGenerator<Row, void> {
-    return inSteps(this.run, scan(this.run, options, this.#conflicts, false));
+    return this.#scan(options, false);
   }
 
   /** Works like `scan`, and also yields the version of each value. */
   scanEntries(options: ScanOptions = {}): AsyncGenerator<Entry, void> {
-    return inSteps(this.run, scan(this.run, options, this.#conflicts, true));
+    return this.#scan(options, true);
+  }
+
+  #scan(options: ScanOptions, versions: boolean): AsyncGenerator<Entry, void> {
+    this.run.step(() => checkOptions(options, SCAN));
+    return inSteps(this.run, scan(this.run, options, this.#conflicts, versions));
   }
 }
 
-/** A snapshot with writes. They stay in memory until the commit, so they are not awaited. Its reads see them. */
+/**
+ * A snapshot with writes. They stay in memory until the commit, so they are not awaited. Its reads see them. Gets,
+ * writes and deleteRange take effect in the order of their calls, whenever they are awaited.
+ */
 export class Transaction extends Snapshot {
   /** The number of this run of the function, which is 1 for the first. */
   get attempt(): number {
@@ -79,8 +88,9 @@ export class Transaction extends Snapshot {
   }
 
   /** Sets a value, which may be empty. */
-  put(key: Data, value: Data, { ttlMs, lease }: PutOptions = {}): void {
+  put(key: Data, value: Data, options: PutOptions = {}): void {
     this.run.step(() => {
+      const { ttlMs, lease } = checkOptions(options, PUT);
       if (ttlMs !== undefined && lease) throw new InvalidError("a put can have a lease or ttlMs, not both");
       if (lease && !lease.id) throw new InvalidError("the option lease is no Lease: await db.lease()");
       const ttl = ttlMs === undefined ? undefined : values.toSeconds(ttlMs);
@@ -95,11 +105,7 @@ export class Transaction extends Snapshot {
 
   /** Deletes the keys that a scan finds, so it must be awaited. Each of them counts as a write. */
   deleteRange(range: RangeOptions): Promise<void> {
-    return this.run.asyncStep(async () => {
-      const { start, end } = values.toDeletedRange(range);
-      const keys = this.scan({ start: values.bytesOf(start), end: values.bytesOf(end), keysOnly: true });
-      for await (const { key } of keys) this.delete(key);
-    });
+    return this.run.asyncStep(() => deleteRange(this.run, values.toDeletedRange(checkOptions(range, RANGE))));
   }
 
   /** Adds to a decimal integer of 64 bits. An absent key counts as 0. It does not read the key. */
@@ -120,7 +126,7 @@ export class Transaction extends Snapshot {
   #compute(name: Data, op: Operation["op"], n: bigint | number): void {
     this.run.step(() => {
       const key = values.toKey(name);
-      this.run.write(key, combine(key, this.run.writes.get(key), { op, by: values.int64(n, key) }));
+      this.run.write(key, combine(key, this.run.own(key), { op, by: values.int64(n, key) }));
     });
   }
 

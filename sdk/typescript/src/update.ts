@@ -1,7 +1,7 @@
 // The runs of a transaction's function.
 
 import { isGeneratorFunction } from "node:util/types";
-import { InvalidError } from "./errors.js";
+import { InvalidError, UnavailableError, type ShoalError } from "./errors.js";
 import { isTemporary, type Gateways } from "./gateways.js";
 import { Queues, type Leave } from "./queues.js";
 import { Reader } from "./reader.js";
@@ -38,6 +38,7 @@ export class Updates {
     scope.check();
     const [retries, backoff] = [this.gateways.retries(scope), new Backoff(2, 250)];
     let leave: Leave | undefined;
+    let previous: ShoalError | undefined;
     try {
       for (let number = 1; ; number++) {
         const run = new Run(new Reader(this.gateways, scope, { level: { begin: "true" } }), number);
@@ -55,7 +56,10 @@ export class Updates {
         } catch (error) {
           run.close();
           notify(this.attemptHooks, { number, durationMs: performance.now() - began, error });
+          // If the timeout cuts a run short, the run before it explains why the time is over.
+          if (previous && error instanceof UnavailableError && scope.remaining <= 0) throw previous;
           if (!committing || !isTemporary(error)) throw error;
+          previous = error as ShoalError;
           const continues = await backoff.pause(retries);
           scope.throwIfAborted();
           if (!continues) throw error;

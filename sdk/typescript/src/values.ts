@@ -46,27 +46,24 @@ export function toBytes(data: Data): Buffer {
   return Buffer.from(data);
 }
 
-export function toBound(data: Data = ""): Key {
+/** A bound may have one byte more than a key, so that a range can begin or end just after the longest key. */
+export function toBound(data: Data = "", longest = MAX_KEY + 1): Key {
   const bound = toBytes(data).toString("latin1");
-  if (bound.length > MAX_KEY) {
+  if (bound.length > longest) {
     throw new TooLargeError(`a key has ${bound.length} bytes, and no store accepts more than ${MAX_KEY}`);
   }
   return bound;
 }
 
 export function toKey(data: Data): Key {
-  const key = toBound(data);
+  const key = toBound(data, MAX_KEY);
   if (key === "") throw new InvalidError("a key is empty");
   if (key.startsWith(RESERVED)) throw new InvalidError("keys that begin with \\xff\\xffshoal/ are reserved");
   return key;
 }
 
 /** Returns the intersection of the prefix and the range from start to end. */
-export function toRange(options: RangeOptions): Range {
-  if (typeof options !== "object" || options === null || options instanceof Uint8Array) {
-    throw new InvalidError('a range is an object, such as { prefix: "user/" }');
-  }
-  const { prefix, start, end } = options;
+export function toRange({ prefix, start, end }: RangeOptions): Range {
   const first = toBound(prefix);
   let last = first.length - 1;
   while (first[last] === "\xff") last--;
@@ -77,9 +74,6 @@ export function toRange(options: RangeOptions): Range {
 
 export function toDeletedRange(options: RangeOptions): Range {
   const range = toRange(options);
-  if ("limit" in options && options.limit !== undefined) {
-    throw new InvalidError("deleteRange takes no limit: scan with the limit, and delete the keys that you get");
-  }
   if (range.start === "" && range.end === "") {
     // It may come from a variable that is undefined by mistake.
     throw new InvalidError('deleteRange needs a prefix or a bound; { start: "\\0" } selects all keys');
@@ -102,6 +96,11 @@ export const timestampAt = (moment: Date): bigint => toTimestamp(BigInt(moment.g
 export const timeOf = (timestamp: bigint): Date => new Date(Number(toTimestamp(timestamp) >> LOGICAL_BITS));
 
 export const contains = (range: Range, key: Key) => range.start <= key && (range.end === "" || key < range.end);
+
+export function anyContains(ranges: Iterable<Range>, key: Key): boolean {
+  for (const range of ranges) if (contains(range, key)) return true;
+  return false;
+}
 
 export const bytesOf = (key: Key) => Buffer.from(key, "latin1");
 

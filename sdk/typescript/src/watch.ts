@@ -4,7 +4,7 @@ import { InvalidError } from "./errors.js";
 import { expect, POLL } from "./gateways.js";
 import type { Reader } from "./reader.js";
 import * as values from "./values.js";
-import type { Data, RangeOptions } from "./values.js";
+import type { Data, Range, RangeOptions } from "./values.js";
 
 export interface WatchOptions extends RangeOptions {
   /** Selects one key, instead of a range. */
@@ -26,23 +26,35 @@ export interface Batch {
   timestamp: bigint;
 }
 
-function selection(options: WatchOptions): Record<string, string> {
-  const { start, end } = values.toRange(options);
-  if (options.key !== undefined) {
-    if (start || end) throw new InvalidError("a watch has a key or a range, not both");
-    return { key: values.encodeKey(values.toKey(options.key)) };
+// Proxies limit a URL to about 8 KiB. With longer bounds, the client watches a wider range, and drops the other keys.
+const MAX_URL_BOUND = 512;
+
+function rangeOf(options: WatchOptions): Range {
+  const range = values.toRange(options);
+  if (options.key === undefined) return range;
+  if (range.start || range.end) throw new InvalidError("a watch has a key or a range, not both");
+  const key = values.toKey(options.key);
+  return { start: key, end: key + "\0" };
+}
+
+function selection(options: WatchOptions, { start, end }: Range): Record<string, string> {
+  if (Math.max(start.length, end.length) > MAX_URL_BOUND) {
+    const wider = values.toRange({ prefix: values.bytesOf(end.slice(0, MAX_URL_BOUND)) });
+    return values.encodeRange({ start: start.slice(0, MAX_URL_BOUND), end: wider.end });
   }
+  if (options.key !== undefined) return { key: values.encodeKey(start) };
   return options.start || options.end ? values.encodeRange({ start, end }) : { prefix: values.encodeKey(start) };
 }
 
 export async function* watch(reader: Reader, options: WatchOptions): AsyncGenerator<Batch, void> {
-  const keys = selection(options);
+  const range = rangeOf(options);
+  const keys = selection(options, range);
   let after = options.after === undefined ? await reader.timestamp() : values.toTimestamp(options.after);
   if (options.after === undefined) yield { changes: [], timestamp: after };
   for (;;) {
-    const batch = await poll(reader, keys, after);
-    after = batch.timestamp;
-    yield batch;
+    const { changes, timestamp } = await poll(reader, keys, after);
+    after = timestamp;
+    yield { changes: changes.filter(({ key }) => values.contains(range, key.toString("latin1"))), timestamp };
   }
 }
 

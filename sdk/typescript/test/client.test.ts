@@ -33,7 +33,7 @@ void test("mistakes", async () => {
   await assert.rejects(db.put("\ud800", "1"), shoal.InvalidError);
   await assert.rejects(db.put("mistake", "1", { ttlMs: 60 }), shoal.InvalidError);
   await assert.rejects(db.add("mistake", 2 ** 53), shoal.NotIntegerError);
-  await assert.rejects(db.scan("user/" as never).next(), shoal.InvalidError);
+  assert.throws(() => db.scan("user/" as never), shoal.InvalidError);
   const failing = (tx: shoal.Transaction) => {
     tx.put("mistake", "1");
     throw new RangeError();
@@ -42,6 +42,77 @@ void test("mistakes", async () => {
   const leaked = await db.update((tx) => tx);
   assert.throws(() => leaked.put("mistake", "1"), shoal.InvalidError);
   assert.equal(await db.get("mistake"), undefined);
+});
+
+void test("each call refuses an unknown option", async () => {
+  await using lease = await db.lease();
+  const [lock, wrong] = [await lease.lock("typo/lock"), { ttl: 60 } as never];
+  const range = { prefix: "typo/", stop: "typo/a" };
+  for (const call of [
+    () => shoal.connect(url, { keySpace: "shop" } as never),
+    () => db.put("typo", "1", wrong),
+    () => db.put("typo", "1", 60 as never),
+    () => db.get("typo", wrong),
+    () => db.add("typo", 1, wrong),
+    () => db.addWithTTL("typo", 1, 60_000, wrong),
+    () => db.scan(range),
+    () => db.watch(range),
+    () => db.deleteRange(range),
+    () => db.lease(wrong),
+    () => db.update((tx) => tx.put("typo", "1", wrong)),
+    () => db.update((tx) => tx.deleteRange(range)),
+    () => db.view((snapshot) => snapshot.scanEntries(range)),
+    () => lease.lock("typo", wrong),
+    () => lock.release(wrong),
+    () => lease.revoke(wrong),
+  ]) {
+    await assert.rejects(async () => call(), { name: "InvalidError", message: /this call takes/ }, String(call));
+  }
+  await lock.release();
+});
+
+void test("no token is sent unencrypted", () => {
+  assert.throws(() => shoal.connect([url, "http://127.0.0.1"], { tls: { ca } }), /https/);
+  assert.throws(() => shoal.connect("http://127.0.0.1.invalid", { token }), /https/);
+  shoal.connect(["http://localhost", "http://127.0.0.1", "http://[::1]", "https://b.invalid"], { token });
+});
+
+void test("the default lease outlasts a scheduler that hangs", async (t) => {
+  await using lease = await db.lease();
+  const later = performance.now() + 21_000;
+  const clock = t.mock.method(performance, "now", () => later);
+  assert.ok(!lease.signal.aborted);
+  clock.mock.restore();
+});
+
+async function textOf(rows: AsyncIterable<shoal.Row>): Promise<string> {
+  let text = "";
+  for await (const { key, value } of rows) text += `${String(key)}=${String(value)} `;
+  return text;
+}
+
+void test("calls take effect in their order", async () => {
+  const [range, want] = [{ prefix: "order/" }, "order/1=2 order/2=3 "];
+  for (const i of [1, 2, 3]) await db.put(`order/${i}`, "7");
+  await db.update(async (tx) => {
+    tx.put("order/0", "1");
+    const keys = ["order/0", "order/1"];
+    const calls = [tx.getMany(keys), tx.deleteRange(range), tx.getMany(keys)];
+    tx.put("order/1", "2");
+    tx.add("order/2", 3);
+    const results = await Promise.all([...calls, textOf(tx.scan(range))]);
+    assert.deepEqual(results.map(String), ["1,7", "undefined", ",", want]);
+  });
+  assert.equal(await textOf(db.scan(range)), want);
+});
+
+void test("an aborted scan yields no row that it has fetched", async () => {
+  for (const i of [1, 2]) await db.put(`fetched/${i}`, "");
+  const controller = new AbortController();
+  const rows = db.scan({ prefix: "fetched/", signal: controller.signal });
+  await rows.next();
+  controller.abort(new RangeError());
+  await assert.rejects(rows.next(), RangeError);
 });
 
 void test("concurrent first reads share a snapshot", async () => {

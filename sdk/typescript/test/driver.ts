@@ -1,7 +1,9 @@
 // Runs the steps of test/sdk, one for each line of input: driver.js URLS KEYSPACE SECONDS.
 
+import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
-import { connect, ShoalError, type DB, type Transaction } from "../src/index.js";
+import { setTimeout as delay } from "node:timers/promises";
+import { ConflictError, connect, ShoalError, type DB, type Lock, type Transaction } from "../src/index.js";
 
 interface Step {
   op: string;
@@ -14,15 +16,19 @@ interface Step {
   reverse?: boolean;
   break?: boolean;
   limit?: number;
+  timeout?: number;
 }
 
 const [urls = "", keyspace, seconds] = process.argv.slice(2);
-const db = connect(urls.split(","), { keyspace: keyspace || undefined, timeoutMs: 1000 * Number(seconds) });
+const pem = (name: string) => readFileSync(process.env[`SHOAL_${name}`]!);
+const tls = urls.startsWith("https:") ? { ca: pem("CA"), cert: pem("CERT"), key: pem("KEY") } : undefined;
+const db = connect(urls.split(","), { keyspace: keyspace || undefined, tls, timeoutMs: 1000 * Number(seconds) });
 const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 const absent = Buffer.from("absent");
 const bytes = (text = "") => Buffer.from(text, "base64");
 let trace: Buffer[] = [];
 let marked: bigint | undefined;
+let lock: Lock | undefined;
 
 async function runAll(steps: Step[], on: DB | Transaction, first: boolean): Promise<void> {
   for (const step of steps) await run(step, on, first);
@@ -34,12 +40,26 @@ async function run(step: Step, on: DB | Transaction, first: boolean): Promise<vo
   let runs = 0;
   switch (step.op) {
     case "update":
-      return db.update((tx) => runAll(steps, tx, ++runs === 1));
+      return db.update((tx) => runAll(steps, tx, ++runs === 1), { timeoutMs: step.timeout });
     case "view":
     case "viewMarked":
       return db.view((s) => runAll(steps, s as Transaction, true), { at: step.op === "view" ? undefined : marked });
     case "meanwhile":
       return runAll(first ? steps : [], db, true);
+    case "outlast":
+      return first ? undefined : delay(step.timeout);
+    case "close":
+      return db.close();
+    case "deleteRange":
+      return void (await on.deleteRange({ prefix: key }));
+    case "putWithTTL":
+      return on.put(key, value, { ttlMs: 3600_000 });
+    case "addWithTTL":
+      return void (await db.addWithTTL(key, 1, 3600_000));
+    case "lock":
+      return void (lock = await (await db.lease({ ttlMs: 3600_000 })).lock(key));
+    case "unlock":
+      return lock!.release({ timeoutMs: step.timeout });
     case "ignore":
       return runAll(steps, on, first).catch(() => undefined);
     case "pause":
@@ -68,7 +88,7 @@ async function run(step: Step, on: DB | Transaction, first: boolean): Promise<vo
     case "transfer":
       return (await tx.getMany(keys)).forEach((old, i) => tx.put(keys[i]!, `${BigInt(String(old)) + (i ? n : -n)}`));
     case "watch":
-      for await (const { changes } of db.watch({ prefix: key, after: n })) {
+      for await (const { changes } of db.watch({ prefix: key, key: keys[0], after: n })) {
         for (const change of changes) trace.push(change.value ?? absent);
         if (trace.at(-1) === absent) return;
       }
@@ -82,6 +102,7 @@ for await (const line of lines) {
   } catch (error) {
     if (!(error instanceof ShoalError)) throw error;
     console.error(String(error).slice(0, 300));
+    if (error instanceof ConflictError) trace.push(error.key ?? Buffer.alloc(0));
     trace.push(Buffer.from("!" + error.name.replace(/Error$/, "")));
   }
   console.log(JSON.stringify(trace.map((entry) => entry.toString("base64"))));

@@ -3,7 +3,8 @@
 import assert from "node:assert/strict";
 import { EventEmitter, getEventListeners, once } from "node:events";
 import { readFileSync } from "node:fs";
-import { createServer, type OutgoingHttpHeaders } from "node:http";
+import type { OutgoingHttpHeaders } from "node:http";
+import { createServer } from "node:https";
 import type { AddressInfo } from "node:net";
 import { buffer } from "node:stream/consumers";
 import { after, test, type TestContext } from "node:test";
@@ -12,6 +13,7 @@ import * as shoal from "../src/index.js";
 
 const [url, ca] = [process.env.SHOAL_URL!, readFileSync(process.env.SHOAL_CA!)];
 const options = { keyspace: "typescript", token: process.env.SHOAL_TOKEN, tls: { ca }, timeoutMs: 3600_000 };
+const identity = { cert: readFileSync(process.env.SHOAL_CERT!), key: readFileSync(process.env.SHOAL_KEY!) };
 const gateway = new Pool(url, { connect: { ca } });
 after(() => gateway.destroy());
 
@@ -42,7 +44,7 @@ class Proxy extends EventEmitter {
 
 async function start(t: TestContext) {
   const proxy = new Proxy();
-  const server = createServer((request, response) => {
+  const server = createServer(identity, (request, response) => {
     const { method, url: path = "", headers } = request;
     const forward = async (body: Buffer): Promise<Answer> => {
       const got = await gateway.request({ method: method as "GET", path, headers, body });
@@ -53,7 +55,7 @@ async function start(t: TestContext) {
       .then(([status, headers, text]) => response.writeHead(status, headers).end(text), () => response.destroy());
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
-  const front = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const front = `https://127.0.0.1:${(server.address() as AddressInfo).port}`;
   const db = shoal.connect(front, options);
   t.after(() => db.close().then(() => server.close().closeAllConnections()));
   return { proxy, front, db };

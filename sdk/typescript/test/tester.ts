@@ -77,6 +77,7 @@ class Call {
 
   async #perform(order: Order): Promise<object | void> {
     const [name, at] = [order.lease ?? "", order.at ? BigInt(order.at) : undefined];
+    const { signal } = this.controller;
     switch (order.op) {
       case "ready":
         return;
@@ -96,7 +97,7 @@ class Call {
       case "alone":
         return this.#function(db);
       case "watch":
-        for await (const { changes, timestamp } of db.watch({ ...watched(order), after: at, ...this.#limit })) {
+        for await (const { changes, timestamp } of db.watch({ ...watched(order), after: at, signal })) {
           const now = await db.now({ ...this.#limit, timeoutMs: 1000 }).catch(() => timestamp);
           assert.ok(shoal.timestampAt(shoal.timeOf(timestamp)) <= now);
           const { op } = await this.#report("batch", { timestamp: String(timestamp), rows: changes.map(row) });
@@ -153,6 +154,7 @@ class Call {
 
   async #step(on: shoal.DB | shoal.Transaction, order: Order): Promise<object | void> {
     const [tx, key, name] = [on as shoal.Transaction, keyOf(order.key), order.lease ?? ""];
+    const call = on === db ? this.#limit : {}; // the calls of a transaction have the limit of their update or view
     const reader = order.peek && on instanceof shoal.Transaction ? on.snapshot() : tx;
     switch (order.op) {
       case "timestamp":
@@ -165,7 +167,7 @@ class Call {
         return { rows: (await reader.getMany(order.keys!.map(keyOf))).map((value) => row({ value })) };
       case "scan": {
         const { reverse, keysOnly, limit } = order;
-        const options = { ...bounds(order), reverse, keysOnly, limit: limit || undefined, ...this.#limit };
+        const options = { ...bounds(order), reverse, keysOnly, limit: limit || undefined, ...call };
         this.#rows = order.versions ? reader.scanEntries(options) : reader.scan(options);
         return this.#step(on, { id: order.id, op: "next" });
       }
@@ -174,13 +176,13 @@ class Call {
         return { rows: value ? [row(value)] : [] };
       }
       case "put": {
-        const options = { ttlMs: ms(order.ttl) || undefined, lease: leases.get(name), ...this.#limit };
+        const options = { ttlMs: ms(order.ttl) || undefined, lease: leases.get(name), ...call };
         return on.put(key, bytes(order.value), options);
       }
       case "delete":
         return on.delete(key, this.#limit);
       case "delete-range":
-        return void (await on.deleteRange({ ...bounds(order), ...this.#limit }));
+        return void (await on.deleteRange({ ...bounds(order), ...call }));
       case "add":
       case "max":
       case "min":

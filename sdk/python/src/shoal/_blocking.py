@@ -48,11 +48,11 @@ class Snapshot:
 
     def get(self, key: Data) -> bytes | None:
         """Returns the value of a key, or None if it is absent."""
-        return finish(self._run.get([key], self._conflicts))[0].value
+        return finish(self._run.get(key, self._conflicts))
 
     def get_many(self, keys: Iterable[Data]) -> list[bytes | None]:
         """Returns the values of keys in their order, with one request for up to 1,000."""
-        return [stored.value for stored in finish(self._run.get(keys, self._conflicts))]
+        return finish(self._run.get_many(keys, self._conflicts))
 
     def get_entry(self, key: Data) -> Entry | None:
         """Works like get, and also returns the version of the value."""
@@ -243,8 +243,8 @@ class DB:
         watcher = Watcher(self._core.gateways, prefix, start, end, key, after)
         return Watch(watcher.next_batch, watcher.close)
 
-    def lease(self, ttl: int = 10, *, timeout: float | None = None) -> "Lease":
-        """Makes a lease, which a thread renews. ttl should exceed the outages that it must survive, in seconds."""
+    def lease(self, ttl: int = _lease.DEFAULT_TTL, *, timeout: float | None = None) -> "Lease":
+        """Makes a lease, which a thread renews. ttl is seconds. The lease survives an outage of two thirds of it."""
         return Lease(finish(_lease.grant(self._core.gateways, ttl, timeout)))
 
 

@@ -63,6 +63,7 @@ class Core:
         scope.check()
         retries, backoff, number = self.gateways.retries(scope), Backoff(0.002, 0.25), 0
         place: Place | None = None
+        previous: BaseException | None = None
         with contextlib.ExitStack() as cleanup:
             while True:
                 number, began, committing = number + 1, time.monotonic(), False
@@ -80,6 +81,10 @@ class Core:
                 except BaseException as error:
                     run.close()
                     notify(self.attempt_hooks, Attempt(number, time.monotonic() - began, error))
+                    # If the timeout cuts a run short, the run before it explains why the time is over.
+                    if previous and isinstance(error, errors.UnavailableError) and scope.remaining() <= 0:
+                        raise previous from error
+                    previous = error
                     if not committing or not isinstance(error, errors.TEMPORARY) or not await backoff.pause(retries):
                         raise
                 else:

@@ -1,6 +1,7 @@
 """Requests to a list of gateways, and the rules for their repetition."""
 
 import json
+import math
 import random
 import re
 import ssl
@@ -28,8 +29,11 @@ ATTEMPT, POLL = 8.0, 5.0
 SHORT_CALL = 2.0
 # A large request needs more time, because its progress is invisible once it lies in the network's buffers.
 # Its first copy also gets the time that a slow link needs, and a later copy gets all the remaining time.
-LARGE_BODY, LONGEST_ATTEMPT, MAX_BODY = 256 << 10, 60.0, 16 << 20
+LARGE_BODY, LONGEST_ATTEMPT = 256 << 10, 60.0
 SLOW_BYTES_PER_SECOND = 128 << 10
+# A gateway gets at most this share of the remaining time, so that its error arrives before the call ends. Otherwise a
+# throttled keyspace would look like an outage.
+GATEWAY_SHARE = 0.9
 # The client leaves a gateway when cancelled requests have waited this long for it since its last answer.
 # A request whose call's own timeout ends counts as cancelled, because that may be too short for any gateway.
 # Concurrent waits count once. Otherwise 64 requests that are cancelled after 20 ms would exceed the limit.
@@ -48,7 +52,7 @@ BY_PROXY_STATUS: dict[int, type[errors.Error]] = {
     431: errors.TooLargeError,
 }
 # These statuses mean that the request is wrong or its sender lacks a right. The refused copy has had no effect.
-REFUSALS = {400, 401, 403, 410, 413}
+REFUSALS = {400, 401, 403, 410, 413, 414, 431}
 MALFORMED = (LookupError, TypeError, ValueError)
 
 to_json = json.JSONEncoder(separators=(",", ":")).encode
@@ -71,6 +75,11 @@ class Request(Generic[T]):
     """The monotonic time at which the last copy was sent."""
     in_doubt: bool = False
     """Whether a copy has an unknown outcome, and so may still be applied."""
+    failures: dict[int, "Failure"] = field(default_factory=dict)
+    """The last failure at each address, by the index of the address."""
+
+    def not_before(self, index: int) -> float:
+        return self.failures[index].not_before if index in self.failures else 0
 
 
 class Failure(NamedTuple):
@@ -80,9 +89,11 @@ class Failure(NamedTuple):
     """None unless a gateway has answered."""
     rolled_back: bool = False
     sent: bool = True
+    not_before: float = 0
+    """The monotonic time at which the answer's Retry-After ends."""
 
     def leaves_doubt(self) -> bool:
-        return self.sent and self.code in (None, "undetermined") and self.status not in REFUSALS
+        return self.sent and self.code in (None, "undetermined") and self.status not in (*REFUSALS, 429)
 
 
 def expect(condition: object) -> None:
@@ -104,11 +115,12 @@ def attempt_time(request: Request[T], available: float, has_deadline: bool) -> f
     return min(by_size, max(least, available / 2))
 
 
-def parse_refusal(status: int, body: Any) -> Failure:
+def parse_refusal(response: Response, body: Any) -> Failure:
     error = errors.BY_CODE[body["code"]](body["error"])
     if isinstance(error, errors.ConflictError) and "key" in body:
         error.key = decode(body["key"])
-    return Failure(error, status, body["code"], body.get("rolled_back") is True)
+    rolled_back = body.get("rolled_back") is True
+    return Failure(error, response.status, body["code"], rolled_back, not_before=response.not_before())
 
 
 def no_answer(address: Address, failure: OSError) -> Failure:
@@ -139,6 +151,8 @@ class Gateways:
         if not self._addresses or not timeout > 0:
             raise errors.InvalidError("a DB needs at least one URL, and a timeout above 0")
         self._space = "" if keyspace is None else f"/keyspaces/{urllib.parse.quote(keyspace, safe='')}/txn"
+        # With this header, a gateway refuses the client if another keyspace has got the name of its keyspace.
+        self._keyspace_id: dict[str, str] = {}
         self._current, self._has_served = random.randrange(len(self._addresses)), False
         self._silence = self._counted_until = 0.0
         self._requests = PerProcess(lambda: Queues(MAX_REQUESTS))
@@ -153,7 +167,7 @@ class Gateways:
 
     def retries(self, scope: Scope) -> Scope:
         """Returns the scope in which a call may begin attempts. The DB's timeout ends no attempt in progress."""
-        return scope if scope.deadline < float("inf") else scope.within(self.timeout)
+        return scope if scope.deadline < math.inf else scope.within(self.timeout)
 
     def is_outage(self, error: errors.Error) -> bool:
         """Whether waiting can help. If no gateway has ever served the DB, a bad certificate means a wrong setting."""
@@ -164,27 +178,22 @@ class Gateways:
         """Repeats a request that is harmless to repeat."""
         scope.check()
         retries, backoff = self.retries(scope), Backoff(0.02, 1)
-        refusing: set[int] = set()
-        outage: errors.Error | None = None
         while True:
-            index, result = await self._send(request, scope, retries)
+            result = await self._send(request, scope, retries)
             if not isinstance(result, Failure):
                 return result
-            if not self.is_outage(result.error):
-                refusing.add(index)
-                # A proxy or a handshake refuses only at its own URL, so the other URLs may still work.
-                if result.code or len(refusing) == len(self._addresses):
-                    raise result.error
-            elif outage is None or result.code or not scope.has_ended():
-                outage = result.error  # an attempt that the timeout has cut short explains less than the previous one
-            if not await backoff.pause(retries):
-                raise scope.interruption() or outage or result.error
+            # A proxy or a handshake refuses only at its own URL, so the other URLs may still work.
+            refusing = sum(not self.is_outage(failure.error) for failure in request.failures.values())
+            if not self.is_outage(result.error) and (result.code or refusing == len(self._addresses)):
+                raise result.error
+            if not await backoff.pause(retries, self._retry_after(request)):
+                raise scope.interruption() or self._cause(request, result)
 
     async def commit(self, fields: dict[str, Any], scope: Scope) -> int:
         """Returns the timestamp of a commit. After any error but UndeterminedError, it never takes effect.
 
         All copies of the request have one outcome, and only a success or an error with rolled_back reports it. Any
-        other error is about its own copy: 429 may be the answer to a repetition whose original has committed.
+        other error is about its own copy, so it ends no doubt about an earlier copy whose answer was lost.
         """
 
         def parse(body: Any, _: Headers) -> int:
@@ -192,37 +201,54 @@ class Gateways:
             return int(body["timestamp"])
 
         request = Request("POST", "/atomic", parse, body=to_json(fields))
-        if len(request.body) > MAX_BODY:
-            raise errors.TooLargeError(f"the reads and writes have more than {MAX_BODY >> 20} MiB as JSON: divide them")
         scope.check()
         late = scope._replace(deadline=scope.deadline + GRACE)
-        retries, backoff, sent = self.retries(late), Backoff(0.02, 1), False
+        retries, backoff = self.retries(scope), Backoff(0.02, 1)
         while True:
-            _, result = await self._send(request, late, retries)
+            result = await self._send(request, late, retries)
             if not isinstance(result, Failure):
                 return result
             error = result.error
-            if result.rolled_back or (result.status in REFUSALS and not sent):
+            if result.rolled_back or (result.status in REFUSALS and not request.in_doubt):
                 raise error
-            sent = sent or result.sent
-            if isinstance(error, errors.TooOldError) or not await backoff.pause(retries):
-                if sent:
+            # Only a doubt justifies a copy after the deadline: the end of the grace could cut it, and cause a doubt.
+            if request.in_doubt and late.deadline < math.inf:
+                retries = late
+            if isinstance(error, errors.TooOldError) or not await backoff.pause(retries, self._retry_after(request)):
+                if request.in_doubt:
                     raise errors.UndeterminedError(f"the commit may be applied now or later: {error}") from error
-                raise scope.interruption() or error
+                raise scope.interruption() or self._cause(request, result)
 
-    async def _send(self, request: Request[T], scope: Scope, retries: Scope) -> tuple[int, T | Failure]:
-        """Sends one copy of a request, and returns the index of its address with the result."""
+    def _cause(self, request: Request[T], last: Failure) -> errors.Error:
+        """Explains a timeout. A gateway that throttles the client is no outage, although another gateway is down."""
+        failures = request.failures.values()
+        return max(failures, key=lambda f: (f.code is not None, self.is_outage(f.error), f is last), default=last).error
+
+    def _next_address(self, request: Request[T]) -> int:
+        """Returns the current address, unless a Retry-After lets another one get the request sooner."""
+        if not request.failures:
+            return self._current
+        now, count = time.monotonic(), len(self._addresses)
+        in_turn = [(self._current + i) % count for i in range(count)]
+        return min(in_turn, key=lambda index: max(now, request.not_before(index)))
+
+    def _retry_after(self, request: Request[T]) -> float:
+        return max(0, request.not_before(self._next_address(request)) - time.monotonic())
+
+    async def _send(self, request: Request[T], scope: Scope, retries: Scope) -> T | Failure:
+        """Sends one copy of a request."""
         if not request.queued:
-            return await self._send_now(request, scope)
+            return await self._send_now(request, scope, retries)
         with self._requests.get().place() as place:
             if await place.wait(retries):
-                return await self._send_now(request, scope)
+                return await self._send_now(request, scope, retries)
         text = f"the call has waited behind {MAX_REQUESTS} other requests of this DB until its time was over"
-        return self._current, Failure(errors.UnavailableError(text), sent=False)
+        return Failure(errors.UnavailableError(text), sent=False)
 
-    async def _send_now(self, request: Request[T], scope: Scope) -> tuple[int, T | Failure]:
-        index, earlier_doubt = self._current, request.in_doubt
-        limit = attempt_time(request, max(0.25, self.retries(scope).remaining()), scope.deadline < float("inf"))
+    async def _send_now(self, request: Request[T], scope: Scope, retries: Scope) -> T | Failure:
+        index, earlier_doubt, has_deadline = self._next_address(request), request.in_doubt, scope.deadline < math.inf
+        available = retries.remaining() * GATEWAY_SHARE if has_deadline else self.timeout
+        limit = attempt_time(request, max(0.25, available), has_deadline)
         request.began, request.in_doubt = time.monotonic(), True  # after a cancellation, in_doubt stays set
         try:
             result = await self._exchange(self._addresses[index], request, scope, limit)
@@ -233,13 +259,15 @@ class Gateways:
             self._reset_silence()
         if not isinstance(result, Failure):
             request.in_doubt, self._has_served = earlier_doubt, True
-            return index, result
+            return result
         request.in_doubt = earlier_doubt or result.leaves_doubt()
+        if result.code or not scope.has_ended():  # a copy that the timeout has cut short explains nothing
+            request.failures[index] = result
         if scope.has_ended():
             self._count_silence(index, request)
         elif not result.code or isinstance(result.error, errors.UnavailableError | errors.ThrottledError):
             self._move_on(index)
-        return index, result
+        return result
 
     def _count_silence(self, index: int, cancelled: Request[T]) -> None:
         now, since = time.monotonic(), max(self._counted_until, cancelled.began + cancelled.wait)
@@ -259,16 +287,19 @@ class Gateways:
         timeout = f"{int(min(limit, LONGEST_ATTEMPT) * 1000)}ms"
         query = "".join([f"&{name}={urllib.parse.quote(value, safe='')}" for name, value in request.params.items()])
         target = f"{self._space}{request.path}?encoding=base64&timeout={timeout}{query}"
-        message = address.format(request.method, target, request.headers, request.body.encode())
+        message = address.format(request.method, target, request.headers | self._keyspace_id, request.body.encode())
         try:
             response = await address.exchange(message, scope, request.wait + limit * 1.25)
         except OSError as failure:
             return no_answer(address, failure)
         try:
             body = None if response.status == 204 else json.loads(response.body.decode())
-            if response.status < 300:
-                return request.parse(body, response.headers)
-            return parse_refusal(response.status, body)
+            if response.status >= 300:
+                return parse_refusal(response, body)
+            result = request.parse(body, response.headers)
+            if keyspace_id := response.headers.get(b"shoal-keyspace-id"):
+                self._keyspace_id = {"Shoal-Keyspace-Id": keyspace_id.decode()}
+            return result
         except errors.UnsupportedError as error:
             return Failure(error, response.status, "unsupported")
         except MALFORMED:
@@ -283,4 +314,5 @@ class Gateways:
             detail = "a proxy must pass the gateway's answers on, with ETag and the headers that begin with Shoal-"
         else:
             detail = repr(response.body[:200].decode(errors="replace"))
-        return Failure(kind(f"{address.name} answers with status {status}, and not as a gateway: {detail}"), status)
+        error = kind(f"{address.name} answers with status {status}, and not as a gateway: {detail}")
+        return Failure(error, status, not_before=response.not_before())

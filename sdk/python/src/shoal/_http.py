@@ -1,11 +1,13 @@
 """HTTP/1.1 on the connections of a Runtime. httptools parses the answers.
 
-A general HTTP client costs several times as much processor time. It also hides whether a request has left the process,
-on which the outcome of a commit depends, and another thread cannot interrupt it.
+With http.client and aiohttp, a call costs over half as much processor time again, and with httpx several times as much.
+A general client also hides whether a request has left the process, on which the outcome of a commit depends.
 """
 
 import collections
 import contextlib
+import email.utils
+import ipaddress
 import re
 import ssl
 import time
@@ -50,9 +52,10 @@ class Response:
     def on_message_begin(self) -> None:
         if self._complete:
             raise ConnectionError("one request has two answers")
+        self.headers.clear()  # those of an interim answer
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        self.headers[name.lower()] = value
+        self.headers[name.lower()] = value.strip()
 
     def on_headers_complete(self) -> None:
         self.status = self._parser.get_status_code()
@@ -62,6 +65,15 @@ class Response:
 
     def on_message_complete(self) -> None:
         self._complete, self.reusable = self.status >= 200, self._parser.should_keep_alive()
+
+    def not_before(self) -> float:
+        """Returns the monotonic time until which the server has asked its client to wait, or 0."""
+        text = self.headers.get(b"retry-after", b"").decode("latin-1")
+        try:
+            wait = float(text) if text.isdigit() else email.utils.parsedate_to_datetime(text).timestamp() - time.time()
+        except (ValueError, OverflowError):
+            return 0
+        return time.monotonic() + wait
 
     async def read(self, connection: Connection, scope: Scope, silence: float) -> None:
         size = 0
@@ -98,6 +110,13 @@ async def send(connection: Connection, message: memoryview, scope: Scope, silenc
             await connection.send(message[start : start + PART], step_timeout(scope, silence))
 
 
+def is_loopback(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
 class Address:
     """The URL of a gateway, with its unused connections."""
 
@@ -114,10 +133,14 @@ class Address:
         self._tls = (tls or ssl.create_default_context()) if parts.scheme == "https" else None
         self._host, self._port = parts.hostname, port or (443 if self._tls else 80)
         self._root = urllib.parse.quote(parts.path, safe="/%").rstrip("/").removesuffix("/v1") + "/v1"
-        self._headers = headers | {"Host": self.name}
+        self._headers = headers | {"Host": self.name, "Accept-Encoding": "identity"}
         if parts.username:  # for a proxy
             credentials = urllib.parse.unquote_to_bytes(f"{parts.username}:{parts.password or ''}")
             self._headers["Authorization"] = f"Basic {encode(credentials)}"
+        if not self._tls and tls is not None:
+            raise InvalidError(f"tls is set, but {without_password!r} would not be encrypted: use https://")
+        if not self._tls and "Authorization" in self._headers and not is_loopback(self._host):
+            raise InvalidError(f"{without_password!r} would get the token or password unencrypted: use https://")
         # Each unused connection is stored with the time of its last answer.
         self._idle: PerProcess[collections.deque[tuple[Connection, float]]] = PerProcess(collections.deque)
 

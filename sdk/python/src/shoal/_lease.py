@@ -11,6 +11,8 @@ from ._gateways import GRACE, Gateways, Headers, Request, expect, to_json
 from ._scope import Scope, Signal, deadline_after
 
 RENEWALS_PER_TTL = 3
+# The two thirds that remain at a renewal outlast the replacement of a scheduler that hangs.
+DEFAULT_TTL = 30
 # The holder of a lease gives up a little early, because its clock may be slower than the scheduler's.
 USABLE_SHARE = 0.99
 

@@ -206,7 +206,8 @@ class Lock:
         with run:
             if self.is_lost():
                 raise self._loss()
-            if (await run.get([self.key]))[0].version != self.token:
+            entry = await run.get_entry(self.key, conflicts=True)
+            if not entry or entry.version != self.token:
                 # The snapshot may be older than the lock, so only a new read shows whether the lock is lost.
                 with contextlib.suppress(errors.Error):
                     await self._locks.verify([self], run.reader.scope)

@@ -11,7 +11,8 @@ from ._values import Entry, Range, decode, decode_optional, encode
 
 T = TypeVar("T")
 
-MAX_BATCH = 1000
+# A batch of gets has at most this many keys, and keys with this many bytes, which fit a proxy's limit of 1 MiB.
+MAX_BATCH, MAX_BATCH_BYTES = 1000, 512 << 10
 # Longer bounds of a scan go into the body, because proxies limit a URL to about 8 KiB, and escapes may triple them.
 MAX_URL_KEYS = 2 << 10
 HOLDS_RAW_KEYS = (
@@ -80,8 +81,9 @@ class Reader:
     async def get(self, keys: list[bytes]) -> dict[bytes, Stored]:
         """Reads keys in batches. The list must have no duplicates."""
         found: dict[bytes, Stored] = {}
-        for i in range(0, len(keys), MAX_BATCH):
-            found |= await self._batch(keys[i : i + MAX_BATCH])
+        step = min(MAX_BATCH, MAX_BATCH_BYTES // max(map(len, keys), default=1))
+        for i in range(0, len(keys), step):
+            found |= await self._batch(keys[i : i + step])
         return found
 
     async def _batch(self, keys: list[bytes]) -> dict[bytes, Stored]:

@@ -32,6 +32,7 @@ class Scan:
             self.limit = 0
         own = (write for write in self.run.writes.items() if write[0] in self._whole)
         self._own = collections.deque(sorted(own, reverse=self.reverse))
+        self._deleted = self.run.deleting.copy()
         self._page: collections.deque[Entry] = collections.deque()
         self._position: dict[str, str] | None = self._whole.fields()
         self._page_size, self._count = self.limit or FIRST_PAGE, 0
@@ -46,6 +47,7 @@ class Scan:
     async def next_entry(self) -> Entry | None:
         """Records only the part of the range that its caller has seen. After a cancellation it can be called again."""
         with self.run:
+            self.run.reader.scope.check_signals()  # also before a row that is already fetched
             if not self._has_begun:
                 self._begin()
             if self._count == self.limit:
@@ -80,20 +82,33 @@ class Scan:
         flags = {"reverse": self.reverse, "keys_only": self.keys_only, "versions": self.versions}
         options = {name: "true" for name, is_set in flags.items() if is_set} | {"limit": str(size)}
         rows, cursor = await self.run.reader.page(position, options)
+        if self._deleted:
+            rows = [row for row in rows if not any(row.key in keys for keys in self._deleted)]
         self._page.extend(rows)
         self._position, self._page_size = position | {"cursor": cursor} if cursor else None, 4 * size
 
 
 def delete_range(run: Run, prefix: Data, start: Data, end: Data) -> Coroutine[None, None, None]:
-    """Counts as an open step until it succeeds, so that a partial or unawaited deletion cannot commit."""
+    """Takes effect at once for the later calls of the run, and returns the search for the stored keys.
 
-    async def delete() -> None:
-        while row := await scan.next_entry():
-            run.delete(row.key)
+    It counts as an open step until that search succeeds, so that a partial or unawaited deletion cannot commit.
+    """
+
+    async def delete_stored() -> None:
+        stored = Scan(Run(run.reader), False, (b"", keys.start, keys.end), keys_only=True)
+        with run:
+            while row := await stored.next_entry():
+                if row.key not in run.writes:
+                    run.delete(row.key)
+        run.deleting.remove(keys)
         run.open_steps -= 1
 
     with run:
         keys = values.to_deleted_range(prefix, start, end)
-    scan = Scan(run, True, (b"", keys.start, keys.end), keys_only=True)
+        for key in [key for key in run.writes if key in keys]:
+            run.delete(key)
+    if keys.start in keys:
+        run.ranges.append(keys)
+    run.deleting.append(keys)
     run.open_steps += 1
-    return delete()
+    return delete_stored()

@@ -62,6 +62,10 @@ class Scope(NamedTuple):
     def has_ended(self) -> bool:
         return self.remaining() <= 0 or self.interruption() is not None
 
+    def check_signals(self) -> None:
+        if reason := self.interruption():
+            raise reason
+
     def check(self) -> None:
         if self.has_ended():
             raise self.interruption() or UnavailableError("the call's timeout is over")
@@ -97,8 +101,8 @@ class Backoff:
     def __init__(self, first: float, longest: float) -> None:
         self._limit, self._longest = first, longest
 
-    async def pause(self, scope: Scope) -> bool:
+    async def pause(self, scope: Scope, least: float = 0) -> bool:
         """Waits before another attempt, and reports whether the scope allows it."""
-        seconds = random.uniform(0, self._limit)
+        seconds = least + random.uniform(0, self._limit)
         self._limit = min(2 * self._limit, self._longest)
         return await scope.sleep(seconds)

@@ -1,7 +1,7 @@
 """One run of a transaction: it reads a snapshot, records what it has read, and keeps its writes until the commit."""
 
 import inspect
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Coroutine, Iterable
 from typing import NamedTuple, TypeVar
 
 from . import _values as values
@@ -58,6 +58,8 @@ class Run:
     def __init__(self, reader: Reader, attempt: int = 1) -> None:
         self.reader, self.attempt = reader, attempt
         self.writes: dict[bytes, Write] = {}
+        self.deleting: list[Range] = []
+        """The ranges whose deletion still looks for the stored keys. Only later writes have keys in them."""
         self.ranges: list[Range] = []
         self._keys: set[bytes] = set()
         self.leases: set[str] = set()
@@ -96,23 +98,45 @@ class Run:
         with self:
             return await self.reader.timestamp()
 
-    async def get(self, keys: Iterable[Data], conflicts: bool = True) -> list[Stored]:
+    def get(self, key: Data, conflicts: bool) -> Coroutine[None, None, bytes | None]:
+        return self._read([key], conflicts, lambda _, found: found[0].value)
+
+    def get_many(self, keys: Iterable[Data], conflicts: bool) -> Coroutine[None, None, list[bytes | None]]:
+        return self._read(keys, conflicts, lambda _, found: [stored.value for stored in found])
+
+    def get_entry(self, key: Data, conflicts: bool) -> Coroutine[None, None, Entry | None]:
+        def entry(keys: list[bytes], found: list[Stored]) -> Entry | None:
+            [(value, version)] = found
+            return None if value is None else Entry(keys[0], value, version)
+
+        return self._read([key], conflicts, entry)
+
+    def _read(
+        self, keys: Iterable[Data], conflicts: bool, result: Callable[[list[bytes], list[Stored]], T]
+    ) -> Coroutine[None, None, T]:
+        """Looks at the own writes at once. A coroutine begins only when it is awaited, and would see later writes."""
+
+        async def read() -> T:
+            with self:
+                needed = [key for key in dict.fromkeys(wanted) if key not in own or own[key].operations]
+                if conflicts:
+                    self._keys.update(needed)
+                found = await self.reader.get(needed)
+                for key, write in own.items():
+                    found[key] = Stored(write.over(key, found[key].value if key in found else None))
+                return result(wanted, [found[key] for key in wanted])
+
         with self:
             if isinstance(keys, Data):
                 raise InvalidError("get_many takes a list of keys")
             wanted = [values.to_key(key) for key in keys]
-            own = {key: self.writes[key] for key in wanted if key in self.writes}
-            needed = [key for key in dict.fromkeys(wanted) if key not in own or own[key].operations]
-            if conflicts:
-                self._keys.update(needed)
-            found = await self.reader.get(needed)
-            for key, write in own.items():
-                found[key] = Stored(write.over(key, found[key].value if key in found else None))
-            return [found[key] for key in wanted]
+            own = {key: write for key in wanted if (write := self._own(key))}
+        return read()
 
-    async def get_entry(self, key: Data, conflicts: bool) -> Entry | None:
-        [(value, version)] = await self.get([key], conflicts)
-        return None if value is None else Entry(values.to_key(key), value, version)
+    def _own(self, key: bytes) -> Write | None:
+        if self.deleting and key not in self.writes and any(key in keys for keys in self.deleting):
+            return Write()
+        return self.writes.get(key)
 
     def put(self, key: Data, value: Data, ttl: int | None, lease: str | None) -> None:
         with self:
@@ -132,7 +156,7 @@ class Run:
     def compute(self, key: Data, op: str, n: int) -> None:
         with self:
             key = values.to_key(key)
-            n, earlier = values.int64(n, key), self.writes.get(key)
+            n, earlier = values.int64(n, key), self._own(key)
             self._write(key, earlier.then(key, op, n) if earlier else Write(operations=((op, n),)))
 
     def _write(self, key: bytes, write: Write) -> None:

@@ -96,15 +96,16 @@ def to_bytes(data: Data) -> bytes:
         raise InvalidError(f"the text has no UTF-8 form: {error}") from None
 
 
-def to_bound(data: Data) -> bytes:
+def to_bound(data: Data, longest: int = MAX_KEY + 1) -> bytes:
+    """A bound may have one byte more than a key, so that a range can begin or end just after the longest key."""
     bound = to_bytes(data)
-    if len(bound) > MAX_KEY:
+    if len(bound) > longest:
         raise TooLargeError(f"a key has {len(bound)} bytes, and no store accepts more than {MAX_KEY}")
     return bound
 
 
 def to_key(data: Data) -> bytes:
-    key = to_bound(data)
+    key = to_bound(data, MAX_KEY)
     if not key:
         raise InvalidError("a key is empty")
     if key.startswith(RESERVED):

@@ -47,14 +47,14 @@ class Snapshot:
     async def timestamp(self) -> int:
         return await self._run.timestamp()
 
-    async def get(self, key: Data) -> bytes | None:
-        return (await self._run.get([key], self._conflicts))[0].value
+    def get(self, key: Data) -> Coroutine[None, None, bytes | None]:
+        return self._run.get(key, self._conflicts)
 
-    async def get_many(self, keys: Iterable[Data]) -> list[bytes | None]:
-        return [stored.value for stored in await self._run.get(keys, self._conflicts)]
+    def get_many(self, keys: Iterable[Data]) -> Coroutine[None, None, list[bytes | None]]:
+        return self._run.get_many(keys, self._conflicts)
 
-    async def get_entry(self, key: Data) -> Entry | None:
-        return await self._run.get_entry(key, self._conflicts)
+    def get_entry(self, key: Data) -> Coroutine[None, None, Entry | None]:
+        return self._run.get_entry(key, self._conflicts)
 
     def scan(
         self,
@@ -84,7 +84,10 @@ class Snapshot:
 
 
 class Transaction(Snapshot, _Writes):
-    """A snapshot with writes. They stay in memory until the commit, so they are not awaited."""
+    """A snapshot with writes. They stay in memory until the commit, so they are not awaited.
+
+    Gets, writes and delete_range take effect in the order of their calls, whenever they are awaited.
+    """
 
     def snapshot(self) -> Snapshot:
         return Snapshot(self._run)
@@ -214,7 +217,7 @@ class DB:
         watcher = Watcher(self._core.gateways, prefix, start, end, key, after)
         return AsyncItems(watcher.next_batch, watcher.close)
 
-    async def lease(self, ttl: int = 10, *, timeout: float | None = None) -> "Lease":
+    async def lease(self, ttl: int = _lease.DEFAULT_TTL, *, timeout: float | None = None) -> "Lease":
         return Lease(await _lease.grant(self._core.gateways, ttl, timeout))
 
 
