@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/internal/files"
 )
 
 // public is what distinguishes the port of an HTTP gateway from the other ports.
@@ -32,8 +34,21 @@ func (s Security) Public(cert, key string) (Security, error) {
 	return s, errors.Annotate(s.public.load(), "the certificate for the HTTP port")
 }
 
+// LoadKeyPair is tls.LoadX509KeyPair for files that an editor may have saved with a byte-order mark.
+func LoadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	cert, err := files.ReadText(certFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := files.ReadText(keyFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
+}
+
 func (p *public) load() error {
-	certificate, err := tls.LoadX509KeyPair(p.cert, p.key)
+	certificate, err := LoadKeyPair(p.cert, p.key)
 	if err == nil {
 		p.latest.Store(&certificate)
 	}

@@ -2,7 +2,6 @@ package httpcmd
 
 import (
 	"cmp"
-	"crypto/tls"
 	"fmt"
 	"net/url"
 	"os"
@@ -15,6 +14,7 @@ import (
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/log"
+	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/services/gateway"
 )
 
@@ -104,7 +104,7 @@ func (c *Config) validate(p *config.Problems) {
 	}
 	p.Add(s.Files().Check("security.cacert-path", "security.cert-path", "security.key-path"))
 	if s.HTTPCertPath != "" || s.HTTPKeyPath != "" {
-		if _, err := tls.LoadX509KeyPair(s.HTTPCertPath, s.HTTPKeyPath); err != nil {
+		if _, err := rpc.LoadKeyPair(s.HTTPCertPath, s.HTTPKeyPath); err != nil {
 			p.Addf("security.http-cert-path and security.http-key-path must name a certificate and its key: %v", err)
 		} else if !s.Files().Enabled() {
 			p.Addf("security.http-cert-path is set, and security.cert-path is not: the port has TLS only if the cluster has")

@@ -57,8 +57,9 @@ func filled(fields []string) (n int) {
 	return n
 }
 
+// isComment also accepts the fence around a table that was copied from Markdown.
 func isComment(line string) bool {
-	return strings.HasPrefix(line, "#") || strings.HasPrefix(line, "//")
+	return strings.HasPrefix(line, "#") || strings.HasPrefix(line, "//") || strings.HasPrefix(line, "```")
 }
 
 // headerSearch reads the lines up to the header, and none after it.

@@ -85,7 +85,8 @@ func (n *ndjsonReader) Next() (Row, error) {
 func (n *ndjsonReader) next() (Row, error) {
 	for n.s.Scan() {
 		n.lineNo++
-		if text := bytes.TrimSpace(bytes.TrimPrefix(n.s.Bytes(), []byte(orderMark))); len(text) > 0 {
+		text := bytes.TrimSpace(bytes.TrimPrefix(n.s.Bytes(), []byte(orderMark)))
+		if len(text) > 0 && !isComment(string(text[:min(3, len(text))])) {
 			n.row++
 			return n.parse(text)
 		}

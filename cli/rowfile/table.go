@@ -53,6 +53,8 @@ type table struct {
 	// names are those of the other columns, sorted and in lower case.
 	names []string
 	notes []string
+	// byID is set if the key is the column id, although nobody has named it.
+	byID bool
 }
 
 func newTable(header []string, opts Options) (t *table, err error) {
@@ -119,6 +121,7 @@ func (t *table) choose(columns []column, opts Options) (Options, error) {
 		if opts.KeyColumn = "id"; has(keyColumn) {
 			opts.KeyColumn = keyColumn
 		}
+		t.byID = has("id")
 		t.note("the keys are those of column " + opts.KeyColumn + ", and the other columns are the value")
 	default:
 		example := append(columns, column{name: "NAME"})[0]
@@ -198,6 +201,9 @@ func list(columns []column) string {
 	return strings.Join(names, ", ")
 }
 
+// sums are what a spreadsheet has in the first cell of the line below its rows.
+var sums = []string{"total", "totals", "subtotal", "grand total", "sum"}
+
 // row converts a record.
 func (t *table) row(record []string) (row Row, err error) {
 	if len(record) < t.width || len(t.nameless) == 0 && filled(record[t.width:]) > 0 {
@@ -208,6 +214,9 @@ func (t *table) row(record []string) (row Row, err error) {
 		if (nameless || i >= t.width) && strings.TrimSpace(record[i]) != "" {
 			return row, errors.Errorf("it has %q in column %d, which has no name", form.Shorten(record[i]), i+1)
 		}
+	}
+	if id := record[t.key.index]; t.byID && slices.Contains(sums, strings.ToLower(strings.Trim(id, " :"))) {
+		return row, errors.Errorf("its id is %q, so it may be a sum and no row: delete it, or say --key-column id", id)
 	}
 	if t.expires >= 0 {
 		if row.Expires, err = parseExpires(record[t.expires], t.expiring); err != nil {

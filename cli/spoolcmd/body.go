@@ -171,10 +171,11 @@ func eachLoser(r io.Reader, parse func([]byte) (spool.Loser, error), visit func(
 		return n, line, err
 	})
 	for n := 1; lines.Scan(); n++ {
-		if len(bytes.TrimSpace(lines.Bytes())) == 0 {
+		line := bytes.TrimPrefix(lines.Bytes(), []byte("\ufeff")) // an editor may have added this mark
+		if len(bytes.TrimSpace(line)) == 0 {
 			continue
 		}
-		l, err := parse(lines.Bytes())
+		l, err := parse(line)
 		if err == nil {
 			err = visit(l, end)
 		}

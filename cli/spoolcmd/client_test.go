@@ -12,6 +12,7 @@ import (
 
 	"github.com/shoal-kv/shoal/cli/rowfile"
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/spool"
 )
 
 func TestRowsThatFitAloneAreWritten(t *testing.T) {
@@ -33,4 +34,18 @@ func TestRowsThatFitAloneAreWritten(t *testing.T) {
 	total, err := w.send(t.Context(), new(cobra.Command), rows)
 	require.NoError(t, err)
 	require.Equal(t, sent{Committed: 7}, total)
+}
+
+func TestAnEditedFileOfLosersMayHaveAByteOrderMark(t *testing.T) {
+	const text = "\ufeff{}\r\n"
+	parse := func(line []byte) (spool.Loser, error) {
+		require.Equal(t, "{}", string(line))
+		return spool.Loser{}, nil
+	}
+	var read int64
+	require.NoError(t, eachLoser(bytes.NewBufferString(text), parse, func(_ spool.Loser, end int64) error {
+		read = end
+		return nil
+	}))
+	require.EqualValues(t, len(text), read)
 }

@@ -3,7 +3,6 @@ package backup
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
 	stderrors "errors"
@@ -257,7 +256,7 @@ func (t *transfer) caller() (string, error) {
 	if files.Cert == "" {
 		return "", errors.New("grants are for the owners of certificates, and this cluster speaks plain text")
 	}
-	pair, err := tls.LoadX509KeyPair(files.Cert, files.Key)
+	pair, err := rpc.LoadKeyPair(files.Cert, files.Key)
 	if err != nil {
 		return "", err
 	}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"path/filepath"
+	"regexp"
 	"slices"
 
 	"filippo.io/age"
@@ -33,6 +34,9 @@ type Keys struct {
 	recipient  age.Recipient
 }
 
+// blanksAroundLines come with a key that was pasted from a password manager or a mail. age refuses them.
+var blanksAroundLines = regexp.MustCompile(`\s*(^|[\r\n]|$)\s*`)
+
 // ReadKeys reads a key file.
 func ReadKeys(file string) (*Keys, error) {
 	text, err := files.ReadText(file)
@@ -40,6 +44,7 @@ func ReadKeys(file string) (*Keys, error) {
 		return nil, err
 	}
 	k := &Keys{file: file}
+	text = blanksAroundLines.ReplaceAll(text, []byte("\n"))
 	if k.identities, err = age.ParseIdentities(bytes.NewReader(text)); err == nil { // its error may quote a key
 		switch first := k.identities[0].(type) {
 		case *age.X25519Identity:

@@ -21,6 +21,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/encrypt"
 	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/internal/files"
 )
 
 // bucket is a bucket of an S3-compatible object store. It is never created.
@@ -95,7 +97,7 @@ func newTransport(u *location, o Options) (*http.Transport, error) {
 	if u.caPath == "" {
 		return t, nil
 	}
-	text, err := os.ReadFile(u.caPath)
+	text, err := files.ReadText(u.caPath)
 	if err != nil {
 		return nil, errors.Annotate(err, "the parameter ca-path")
 	}
