@@ -33,7 +33,7 @@ func regionScanCommand(opts *options, f *forms) *cobra.Command {
   shoal ctl region scan --keyspace shop`,
 		Args: cobra.MaximumNArgs(2), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if limit < 1 {
+			if limit < 1 && cmd.Flags().Changed("limit") {
 				return errors.Errorf("--limit is %d; it must be at least 1", limit)
 			}
 			span, err := f.span(args, prefix)
@@ -52,7 +52,7 @@ func regionScanCommand(opts *options, f *forms) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().IntVar(&limit, "limit", 1024, "`number` of regions to show at most")
+	cmd.Flags().IntVar(&limit, "limit", 0, "`number` of regions to show at most (default: all)")
 	cmd.Flags().BoolVar(&prefix, "prefix", false, "the keys that begin with START")
 	in.flags(cmd)
 	return cmd

@@ -2,6 +2,9 @@ package ctl
 
 import (
 	"bytes"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -45,4 +48,16 @@ func TestTroubledRegionsFitATerminal(t *testing.T) {
 	} {
 		require.Contains(t, out.String(), words)
 	}
+}
+
+func TestAScanAsksForAllRegions(t *testing.T) {
+	pd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/regions/key") && r.FormValue("limit") == "0" {
+			_, _ = io.WriteString(w, `{"regions":[`+regionJSON+`]}`)
+		} else {
+			_, _ = io.WriteString(w, "{}")
+		}
+	}))
+	defer pd.Close()
+	require.Contains(t, ctl(t, "--pd", pd.URL, "region", "scan", "-o", "json"), `"id": 2`)
 }
