@@ -221,7 +221,7 @@ func (r rig) operators() {
 	r.fails("operator cancel 99999", "region 99999 has no operator")
 	r.fails("operator show 99999", "region 99999 has no operator")
 	r.fails("operator show --kind colour", "leader")
-	r.fails("operator history --since -1s", "must be above 0")
+	r.fails("operator history --since -1s", "is not a time")
 	r.fails(fmt.Sprintf("operator add add-peer %d 99999", id), "store 99999 not found")
 	r.fails(fmt.Sprintf("operator add transfer-region %d 1 2 --roles leader", id), "--roles names 1 roles for 2 stores")
 	r.fails("operator add add-peer x 1", `"x" is not an id`)
