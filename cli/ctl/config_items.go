@@ -28,7 +28,7 @@ func configMeanings() map[string]meaning {
 			"a whole number from 1 to 15",
 		},
 		"location-labels": {
-			"store labels that replicas should differ in, the most important first",
+			"store labels that replicas should differ in, the most important first; if empty, zone, rack and host",
 			"a list of label names with commas between them",
 		},
 		"isolation-level": {

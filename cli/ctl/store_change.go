@@ -190,8 +190,8 @@ func storeLabelCommand(opts *options) *cobra.Command {
 		Short: "Set a store's labels: its zone, its host",
 		Long: `Set a store's labels: its zone, its host. Labels that are not named stay as they are; KEY= removes one.
 
-Labels have an effect once the scheduler knows which of them separate replicas:
-shoal ctl config set location-labels zone,host`,
+The scheduler keeps the replicas of a region apart by the labels zone, rack and host. To use other labels:
+shoal ctl config set location-labels site,machine`,
 		Example: `  shoal ctl store label 1 zone=z1 host=h1
   shoal ctl store label 1 host=
   shoal ctl store label 1 zone=z2 --replace`,

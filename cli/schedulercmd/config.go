@@ -15,6 +15,7 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/election"
 	"github.com/shoal-kv/shoal/scheduler/machine"
 	"github.com/shoal-kv/shoal/scheduler/meta"
+	"github.com/shoal-kv/shoal/scheduler/schedule"
 	"github.com/shoal-kv/shoal/scheduler/server"
 )
 
@@ -107,11 +108,23 @@ type GC struct {
 	LifeTime config.Duration `toml:"life-time"`
 }
 
-// Replication configures the number of copies of all data.
+// Replication configures the number and the places of the copies of all data. The file of the leading
+// scheduler decides each key until `shoal ctl config set` sets that key.
 type Replication struct {
-	// MaxReplicas is the number of replicas of each region, as far as there are stores for them. It has no
-	// effect after the first `shoal ctl config set` of any key, which saves the number with all other settings.
+	// MaxReplicas is the number of replicas of each region, as far as there are stores for them.
 	MaxReplicas int `toml:"max-replicas"`
+	// LocationLabels are the labels of stores in which the replicas of a region should differ, the most
+	// important first. Empty means zone, rack and host.
+	LocationLabels []string `toml:"location-labels"`
+	// IsolationLevel is one of LocationLabels in which replicas must differ, even if some are missing then.
+	IsolationLevel string `toml:"isolation-level"`
+}
+
+// schedule returns the scheduling configuration with the file's locations.
+func (r *Replication) schedule() schedule.Config {
+	c := schedule.DefaultConfig()
+	c.LocationLabels, c.IsolationLevel = append(c.LocationLabels, r.LocationLabels...), r.IsolationLevel
+	return c
 }
 
 // DefaultConfig is the configuration of a single scheduler on loopback.
@@ -126,7 +139,7 @@ func DefaultConfig() *Config {
 		Log:             log.Default(),
 
 		QuotaBackendBytes: meta.DefaultQuota,
-		Replication:       Replication{MaxReplicas: 3},
+		Replication:       Replication{MaxReplicas: 3, LocationLabels: []string{}},
 		GC:                GC{Enable: true, LifeTime: config.Duration{Duration: 10 * time.Minute}},
 		Security: Security{
 			CertAllowedCN: []string{}, MemberNames: []string{},
@@ -200,6 +213,10 @@ func (c *Config) Validate() error {
 	if n := c.Replication.MaxReplicas; n < 1 || n > 15 {
 		p.Addf("replication.max-replicas is %d; it must be between 1 and 15", n)
 	}
+	locations := c.Replication.schedule()
+	if err := locations.Check(); err != nil {
+		p.Addf("replication.%v", err)
+	}
 	if d := c.GC.LifeTime.Duration; d < time.Minute {
 		p.Addf("gc.life-time is %v; it must be at least 1m0s", d)
 	}
@@ -244,8 +261,8 @@ func (c *Config) Server() server.Config {
 		ClientURLs: split(c.ClientURLs), AdvertiseClientURLs: split(c.AdvertiseClientURLs),
 		PeerURLs: split(c.PeerURLs), AdvertisePeerURLs: split(c.AdvertisePeerURLs),
 		InitialCluster: c.InitialCluster, Join: c.Join, Peers: split(c.Peers),
-		MaxReplicas: c.Replication.MaxReplicas,
-		GitHash:     version.Hash(), BuildTime: version.Time(),
+		MaxReplicas: c.Replication.MaxReplicas, Schedule: c.Replication.schedule(),
+		GitHash: version.Hash(), BuildTime: version.Time(),
 		Collecting:      machine.GCConfig{Enable: c.GC.Enable, LifeTime: c.GC.LifeTime.Duration},
 		TSOSaveInterval: c.TSOSaveInterval.Duration,
 		EnablePprof:     c.EnablePprof,

@@ -124,7 +124,12 @@ func TestFileOfPD(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "the configuration file has keys that have no effect here: dashboard, enable-prevote, "+
 		"initial-cluster-state, log.disable-timestamp, log.file.log-rotate, metric, pd-server, "+
-		"replication.location-labels, schedule; set those of [schedule] and [replication] with `shoal ctl config set`\nconfig check successful\n", out)
+		"schedule; set those of [schedule] and [replication] with `shoal ctl config set`\nconfig check successful\n", out)
+	c := DefaultConfig()
+	require.NoError(t, c.Load(filepath.Join("testdata", "pd.toml")))
+	require.EqualValues(t, []string{"zone", "host"}, c.Server().Schedule.LocationLabels)
+	_, err = run(t, "--config-check", "--config", file(t, "[replication]\nisolation-level = 'zone'"))
+	require.ErrorContains(t, err, "replication.isolation-level is")
 	_, err = run(t, "--config-check", "--config", file(t, "[schedul]\nleader-schedule-limit = 6"))
 	require.ErrorContains(t, err, "unknown keys: schedul")
 }

@@ -94,8 +94,7 @@ const OnlyPD Replaced = `
 log: development disable-caller disable-error-verbose disable-stacktrace disable-timestamp error-output-path
 log: sampling
 log.file: compression log-rotate
-replication: enable-placement-rules enable-placement-rules-cache isolation-level location-labels
-replication: strictly-match-label
+replication: enable-placement-rules enable-placement-rules-cache strictly-match-label
 cdc: hibernate-regions-compatible incremental-fetch-speed-limit incremental-scan-concurrency-limit
 cdc: incremental-scan-speed-limit incremental-scan-threads incremental-scan-ts-filter-ratio min-ts-interval
 cdc: old-value-cache-memory-quota old-value-cache-size raw-min-ts-outlier-threshold tso-worker-threads

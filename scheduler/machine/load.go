@@ -50,15 +50,14 @@ type Loader struct {
 
 // NewLoader begins loading; now is from the monotonic clock.
 func NewLoader(cfg Config, now time.Time) *Loader {
-	base := cfg.Schedule
-	if base.MaxReplicas == 0 {
-		base = schedule.DefaultConfig()
+	if cfg.Schedule.MaxReplicas == 0 {
+		cfg.Schedule = schedule.DefaultConfig()
 	}
 	if cfg.Replicas > 0 {
-		base.MaxReplicas = cfg.Replicas
+		cfg.Schedule.MaxReplicas = cfg.Replicas
 	}
 	return &Loader{
-		cfg: cfg, picture: cluster.New(), safe: newSafePoints(), settings: newSettings(base),
+		cfg: cfg, picture: cluster.New(), safe: newSafePoints(), settings: newSettings(cfg.Schedule),
 		data: registration.RawData,
 		now:  now, spaces: newKeyspaces(), backups: make(backups),
 	}
@@ -153,6 +152,9 @@ func (l *Loader) Term(at Now) (*Term, *Save) {
 			all.Ops = append(all.Ops, l.leases.op())
 		}
 		l.ids += forcedIDs
+	}
+	if err := l.settings.inherit(&l.cfg.Schedule); err != nil {
+		l.Outdated = append(l.Outdated, err)
 	}
 	ts := &Timestamps{oracle.NewTimestamps(l.timestamps, at.Wall.UnixMilli(), l.cfg.TimestampWindow), at.Now}
 	t := &Term{

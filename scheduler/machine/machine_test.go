@@ -59,7 +59,9 @@ func (d durable) save(t require.TestingT, s *Save, err error) {
 }
 
 // load starts the next leader's term.
-func (d durable) load(t require.TestingT, at Now) *Term {
+func (d durable) load(t require.TestingT, at Now) *Term { return d.loadWith(t, cfg, at) }
+
+func (d durable) loadWith(t require.TestingT, cfg Config, at Now) *Term {
 	l := NewLoader(cfg, at.Now)
 	for _, prefix := range l.Prefixes() {
 		for _, key := range slices.Sorted(maps.Keys(d)) {
@@ -240,6 +242,35 @@ func TestSettingsOutliveTerms(t *testing.T) {
 	s, err = next.ReviveStore(2)
 	d.save(t, s, err)
 	require.Equal(t, metapb.StoreState_Up, d.load(t, now()).Cluster.Store(2).Meta.State)
+}
+
+func TestTheFileDecidesWhatWasNotSet(t *testing.T) {
+	d, m := bootstrapped(t)
+	lead := func(replicas int, labels ...string) schedule.Replication {
+		file := cfg
+		file.Replicas, file.Schedule = replicas, schedule.DefaultConfig()
+		file.Schedule.LocationLabels = labels
+		m = d.loadWith(t, file, now())
+		return m.Schedule.Config().Replication
+	}
+	set := func(name, value string) {
+		s, err := m.SetConfig(map[string]string{name: value})
+		d.save(t, s, err)
+	}
+	set("leader-schedule-limit", "7")
+	require.Equal(t, schedule.Replication{MaxReplicas: 5, LocationLabels: schedule.Labels{"site"}}, lead(5, "site"))
+	set("location-labels", "dc")
+	require.Contains(t, string(d[configKey]), `"max-replicas":5`, "an earlier release would take 3")
+	require.Equal(t, schedule.Replication{MaxReplicas: 7, LocationLabels: schedule.Labels{"dc"}}, lead(7, "site"))
+	set("max-replicas", "7")
+	require.Equal(t, 7, lead(3).MaxReplicas)
+
+	d[configKey], d[inheritedKey] = []byte(`{"max-replicas":5}`), []byte(`{"max-replicas":"3"}`)
+	require.Equal(t, 5, lead(3).MaxReplicas, "an earlier release has set it")
+	d[configKey] = []byte(`{"max-replicas":3}`)
+	delete(d, inheritedKey)
+	require.Equal(t, 5, lead(5).MaxReplicas, "an earlier release has saved the default")
+	require.Equal(t, 3, lead(1).MaxReplicas)
 }
 
 func TestWrongSettingsAreRefused(t *testing.T) {

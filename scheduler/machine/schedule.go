@@ -31,11 +31,14 @@ const (
 
 // settings are the administrator's settings, as in durable data.
 type settings struct {
-	config     schedule.Config
-	rules      map[string]*placement.Rule // by group/id
-	groups     map[string]placement.Group
-	schedulers map[string]schedule.BalancerConfig
-	tunings    map[uint64]cluster.Tuning
+	config schedule.Config
+	// configSaved is set if configKey exists. inherited is the content of inheritedKey.
+	configSaved bool
+	inherited   map[string]string
+	rules       map[string]*placement.Rule // by group/id
+	groups      map[string]placement.Group
+	schedulers  map[string]schedule.BalancerConfig
+	tunings     map[uint64]cluster.Tuning
 }
 
 func newSettings(base schedule.Config) settings {
@@ -50,9 +53,11 @@ func (s *settings) load(key string, value []byte) error {
 	case key == configKey:
 		cfg, err := schedule.ParseConfig(value)
 		if err == nil {
-			s.config = cfg
+			s.config, s.configSaved = cfg, true
 		}
 		return err
+	case key == inheritedKey:
+		return json.Unmarshal(value, &s.inherited)
 	case key == noDefaultRuleKey:
 		s.config.NoDefaultRule = true
 	case strings.HasPrefix(key, rulePrefix):
@@ -142,10 +147,14 @@ func (t *Term) SetConfig(values map[string]string) (*Save, error) {
 	if _, err := schedule.CheckConfig(cfg, t.settings.ruleList(), t.settings.groupList()); err != nil {
 		return nil, err
 	}
+	inherited := maps.Clone(t.settings.inherited)
+	for name := range values { // order-free: only deletes
+		delete(inherited, name)
+	}
 	return &Save{
-		Ops: []Op{{configKey, mustJSON(cfg)}},
+		Ops: []Op{{configKey, mustJSON(cfg)}, {inheritedKey, mustJSON(inherited)}},
 		take: func(time.Time) {
-			t.settings.config = cfg
+			t.settings.config, t.settings.inherited = cfg, inherited
 			t.reconfigure()
 			t.note(Event{Kind: SettingsChanged, Text: "the configuration was changed", Detail: itemList(values)})
 		},

@@ -74,8 +74,8 @@ type Config struct {
 	ClusterID uint64
 	// Name is the leader's name, for events.
 	Name string
-	// Schedule is the scheduling configuration while nothing was set; zero means the default. If Replicas is not
-	// 0, it replaces the number of replicas in it.
+	// Schedule is the scheduling configuration while nothing was set (see inheritedKey); zero means the default.
+	// If Replicas is not 0, it replaces the number of replicas in it.
 	Schedule schedule.Config
 	Replicas int
 	// Forced is true if the durable data is from a scheduler that was recovered alone after its group was lost:

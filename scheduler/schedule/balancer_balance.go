@@ -270,7 +270,7 @@ func (j *job) regionFrom(r *cluster.Region, from *cluster.Store, targets []*clus
 // asGood reports whether the rules are satisfied equally well with a peer on another store.
 func (c *Coordinator) asGood(r *cluster.Region, rules []*placement.Rule, from, to *cluster.Store) bool {
 	use := func(*metapb.Peer) bool { return true }
-	if len(rules) == 1 && len(rules[0].LocationLabels) == 0 {
+	if len(rules) == 1 && len(rules[0].LocationLabels) == 0 && len(from.Meta.Labels)+len(to.Meta.Labels) == 0 {
 		return rules[0].Admits(to)
 	}
 	moved := withPeerMoved(r, from, to)

@@ -323,7 +323,7 @@ func (k *ruleCheck) choose(rf *placement.RuleFit, without *metapb.Peer) (best *c
 			}
 			continue
 		}
-		distance, full := placement.Distance(rf.Rule.LocationLabels, s, others), k.regionScore(s, 0)
+		distance, full := placement.Distance(rf.Rule.Locations(), s, others), k.regionScore(s, 0)
 		if best == nil || distance > far || (distance == far && full < score) {
 			best, far, score = s, distance, full
 		}
@@ -447,8 +447,9 @@ func (k *ruleCheck) spread() *operator.Operator {
 	}
 	for i := range k.fit.Rules {
 		rf := &k.fit.Rules[i]
-		labels := rf.Rule.LocationLabels
-		if len(labels) == 0 || len(rf.Peers) < 2 {
+		labels := rf.Rule.Locations()
+		labelled := func(p *metapb.Peer) bool { return len(k.cl.Store(p.StoreId).Meta.Labels) > 0 }
+		if len(rf.Peers) < 2 || len(rf.Rule.LocationLabels) == 0 && !slices.ContainsFunc(rf.Peers, labelled) {
 			continue
 		}
 		var from *metapb.Peer
@@ -479,5 +480,5 @@ func (k *ruleCheck) spread() *operator.Operator {
 
 // distance returns how far a store would be from the peers of a rule, except one.
 func (k *ruleCheck) distance(rf *placement.RuleFit, but *metapb.Peer, s *cluster.Store) float64 {
-	return placement.Distance(rf.Rule.LocationLabels, s, k.others(rf, but))
+	return placement.Distance(rf.Rule.Locations(), s, k.others(rf, but))
 }

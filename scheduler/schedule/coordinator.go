@@ -309,7 +309,7 @@ func (c *Coordinator) distanceFrom(r *cluster.Region, store uint64, others []uin
 	for _, rule := range c.rules.For(r.Meta.StartKey) {
 		for _, other := range others {
 			if a, b := c.cl.Store(store), c.cl.Store(other); a != nil && b != nil {
-				sum += placement.Distance(rule.LocationLabels, a, []*cluster.Store{b})
+				sum += placement.Distance(rule.Locations(), a, []*cluster.Store{b})
 			}
 		}
 	}

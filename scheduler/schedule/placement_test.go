@@ -17,8 +17,13 @@ import (
 // With six stores in three zones, each region has a replica in each zone, a zone can fail, and a store's zone
 // can change.
 func TestReplicasAreSpreadOverZones(t *testing.T) {
+	t.Run("by default", func(t *testing.T) { testSpread(t, "zone", nil) })
+	t.Run("by location-labels", func(t *testing.T) { testSpread(t, "site", schedule.Labels{"site"}) })
+}
+
+func testSpread(t *testing.T, label string, setting schedule.Labels) {
 	cfg := configured(func(c *schedule.Config) {
-		c.LocationLabels = schedule.Labels{"zone"}
+		c.LocationLabels = setting
 		c.MaxStoreDownTime = schedule.Duration(2 * time.Minute)
 	})
 	c := spread(schedsim.Config{Schedule: cfg}, 6, 60)
@@ -26,7 +31,7 @@ func TestReplicasAreSpreadOverZones(t *testing.T) {
 		for _, r := range c.Regions() {
 			seen := map[string]bool{}
 			for _, p := range r.Meta.Peers {
-				seen[c.Term.Cluster.Store(p.StoreId).Label("zone")] = true
+				seen[c.Term.Cluster.Store(p.StoreId).Label(label)] = true
 			}
 			if len(seen) != 3 {
 				return fmt.Sprintf("region %d: %v", r.Meta.Id, r.Meta.Peers)
@@ -35,7 +40,7 @@ func TestReplicasAreSpreadOverZones(t *testing.T) {
 		return ""
 	}
 	for id := uint64(1); id <= 6; id++ {
-		require.NoError(t, c.Save(c.Term.LabelStore(id, map[string]string{"zone": fmt.Sprint("z", (id+1)/2)}, false)))
+		require.NoError(t, c.Save(c.Term.LabelStore(id, map[string]string{label: fmt.Sprint("z", (id+1)/2)}, false)))
 	}
 	require.True(t, c.Run(10*time.Minute, func() bool { return zones() == "" && lacking(c, 3) == "" }), zones())
 	requireRest(t, c)

@@ -163,10 +163,8 @@ func (f *fitting) measure(rule *Rule, peers []int) RuleFit {
 		}
 		stores = append(stores, f.stores(p.StoreId))
 	}
-	if len(rule.LocationLabels) > 0 {
-		for i := range stores {
-			m.Isolation += Distance(rule.LocationLabels, stores[i], stores[i+1:])
-		}
+	for i := range stores {
+		m.Isolation += Distance(rule.Locations(), stores[i], stores[i+1:])
 	}
 	return m
 }

@@ -99,7 +99,7 @@ func TestFit(t *testing.T) {
 	}{
 		{"all is well", on("1", "2", "3"), []*Rule{voters}, "1 2 3", true},
 		{"one too few", on("1", "2"), []*Rule{voters}, "1 2", false},
-		{"one too many", on("1", "2", "3", "4"), []*Rule{voters}, "1 2 3; orphans 4", false},
+		{"one too many, and two in a zone", on("1", "2", "3", "4"), []*Rule{voters}, "1 3 4; orphans 2", false},
 		{
 			"of too many, the one that stands beside another", on("1", "2", "3", "4"),
 			[]*Rule{spread("a/v - 3 voter")},

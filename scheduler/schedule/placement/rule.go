@@ -76,6 +76,18 @@ type Rule struct {
 	IsolationLevel   string       `json:"isolation_level,omitempty"`
 }
 
+// usualLabels separate the replicas of a rule that names no location labels. A label that no store has
+// separates nothing.
+var usualLabels = []string{"zone", "rack", "host"}
+
+// Locations returns the labels in which the stores of the rule's peers should differ, the most important first.
+func (r *Rule) Locations() []string {
+	if len(r.LocationLabels) == 0 {
+		return usualLabels
+	}
+	return r.LocationLabels
+}
+
 type plainRule Rule
 
 type ruleJSON struct {

@@ -112,7 +112,6 @@ func TestPods(t *testing.T) {
 	c.must("access", "audit")
 	c.must("access", "enforce")
 	c.must("debug", "zip", "/tmp/debug.zip")
-	c.must("config", "set", "location-labels", "zone,host")
 	c.must("kv", "put", "--txn", "hello", "world")
 
 	for _, p := range c.all() {
