@@ -33,14 +33,16 @@ type backups struct {
 	keep                     time.Duration
 	every, retain, maxLag    days
 	quiet, log, list, forget bool
+	plaintext                bool
 }
 
 const backupHelp = `Write all data of the cluster to a directory or an object store, for "shoal ctl restore".
 
 Clients go on as usual. Of transactions, the backup has all that was committed at
 one moment, and nothing later. Raw keys have no common moment: the backup has what
-each region held at some moment while the command ran, with each key's remaining TTL.
-It also has the scheduler's settings, the placement rules and the grants.
+each region held at some moment while the command ran, with each key's deadline.
+It also has the scheduler's settings, the placement rules and the grants. If the stores
+encrypt their data, the command needs --crypter.key-file, or --plaintext.
 
 URL is a path, local:///PATH, or s3://BUCKET/PREFIX?endpoint=https://HOST:PORT with the
 further parameters region, force-path-style, storage-class, sse, sse-kms-key-id and
@@ -55,7 +57,7 @@ it. --retain deletes those that are not needed to go back so far. --list shows w
 be restored, and "shoal ctl health" the age of the last backup.
 
 --log alone follows the changes after the complete backup at URL until Ctrl-C. With
-them "shoal ctl restore --until" rebuilds any moment after the backup. Begin soon
+them "shoal ctl restore" rebuilds any moment after the backup. Begin soon
 after the backup, or give it --keep. Raw keys stay as they are in the backup.
 
 --since makes the backup of transactions smaller: it has only what has changed
@@ -103,7 +105,9 @@ func backupCommand(opts *options) *cobra.Command {
 	f.BoolVar(&b.list, "list", false, "show the moments that can be restored; needs no cluster")
 	f.BoolVar(&b.forget, "forget", false, "make the cluster forget the backups to URL, and end their alerts and barriers")
 	f.StringVar(&b.newKey, "new-key", "", "only write a new key for --crypter.key-file to this `file`")
+	f.BoolVar(&b.plaintext, "plaintext", false, "write without a key although the stores encrypt their data")
 	b.placeFlags.flags(cmd)
+	cmd.MarkFlagsMutuallyExclusive("plaintext", keyFileFlag)
 	cmd.MarkFlagsMutuallyExclusive("keyspace", "since")
 	cmd.MarkFlagsMutuallyExclusive("every", "keep")
 	for _, other := range []string{"log", "every"} {
@@ -117,6 +121,8 @@ func (b *backups) checkFlags(given func(flag string) bool) error {
 	switch {
 	case given("keyspace") && b.keyspace == "":
 		return errEmptyKeyspace
+	case given("since") && b.since == "":
+		return errors.New("--since is empty: it must name an earlier backup")
 	case b.rate > 0 && b.rate < leastRate:
 		return errors.Errorf("--ratelimit is %s in a second; it must be at least %s, or 0 for no limit", &b.rate,
 			config.Size(leastRate))
@@ -149,7 +155,7 @@ func (b *backups) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	o := backup.Options{Keyspace: b.keyspace, Rate: int(b.rate), Keep: b.keep, Warn: warner(cmd)}
+	o := backup.Options{Keyspace: b.keyspace, Rate: int(b.rate), Keep: b.keep, Plaintext: b.plaintext, Warn: warner(cmd)}
 	if b.since != "" {
 		if o.Since, err = b.open(cmd, b.since); err != nil {
 			return errors.Annotate(err, "--since")

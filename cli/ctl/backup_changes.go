@@ -34,7 +34,7 @@ func (b *backups) follow(ctx context.Context, cmd *cobra.Command, place *storage
 	noteRawKeys(cmd, m)
 	l := &logProgress{backups: b, cmd: cmd, kept: newProgress(cmd.ErrOrStderr(), "kept", 0, b.quiet)}
 	l.kept.quiet = l.kept.bar == nil // off a terminal, show prints the lines
-	o := backup.LogOptions{Hold: max(b.keep, leastHold), Warn: warner(cmd)}
+	o := backup.LogOptions{Hold: max(b.keep, leastHold), Plaintext: b.plaintext, Warn: warner(cmd)}
 	var end backup.LogState
 	err = b.withCluster(ctx, func(c *backup.Cluster) (err error) {
 		if err := backup.VerifyLog(ctx, c, changes, o.Hold); err != nil {

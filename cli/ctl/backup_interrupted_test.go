@@ -148,6 +148,7 @@ func TestKeyspaceIsDeletedAndCreatedAgain(t *testing.T) {
 	created, err := apiOf(t, pd).Keyspace(t.Context(), "shop")
 	require.NoError(t, err)
 	follow(t, all, max(now(t, client), uint64(created.CreatedAt*1000)<<timestamp.LogicalBits))
+	follow(t, all, now(t, client)) // beyond the moment at which the log has noticed the deletion
 	_, err = runWith("", "backup", server.URL("p"))
 	require.ErrorContains(t, err, `keyspace "shop" was deleted during the backup`)
 	_, err = runWith("", "backup", "--log", one)
@@ -157,9 +158,7 @@ func TestKeyspaceIsDeletedAndCreatedAgain(t *testing.T) {
 	runUntil(t, "has all changes", "backup", "--log", again)
 
 	newCluster(t)
-	_, err = runWith("", "restore", all, "--until", "latest")
-	require.ErrorContains(t, err, "the deletion of a range")
-	ctl(t, "restore", all, "--until", "latest", "--allow-gaps")
+	ctl(t, "restore", all)
 	require.Equal(t, map[string]string{"new": "3"}, scanned(t, "--keyspace", "shop", "--txn"))
 	require.Empty(t, scanned(t, "--keyspace", "shop", "--txn=false"))
 	ctl(t, "restore", all, "--until", fmt.Sprint(before), "--keyspace", "shop", "--prefix", "", "--to-keyspace", "old")

@@ -53,7 +53,7 @@ func TestBackupOfKeyspaces(t *testing.T) {
 	to := shoaltest.Start(t, shoaltest.Stores(1)).PD()
 	t.Setenv(endpointsVariable, to)
 	ctl(t, "keyspace", "create", "another") // has the ID of shop
-	ctl(t, "restore", all)
+	ctl(t, "restore", all, "--without", "config")
 	require.Equal(t, map[string]string{"apples": "7", "session": "open"}, scanned(t, "--keyspace", "shop"))
 	require.Greater(t, remaining(t, "session", "shop"), 50*time.Minute)
 	require.Equal(t, map[string]string{"apples": "raw"}, scanned(t, "--keyspace", "DEFAULT"))

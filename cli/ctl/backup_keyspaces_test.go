@@ -48,9 +48,8 @@ func remaining(t *testing.T, key, keyspace string) time.Duration {
 // written.
 func TestKeyspacesOfEarlierReleases(t *testing.T) {
 	t.Setenv(endpointsVariable, shoaltest.Start(t, shoaltest.Stores(1)).PD())
-	ctl(t, "restore", "../../test/compat/testdata/backups/keyspaces")
-	require.Equal(t, map[string]string{"apples": "7", "session": "open"}, scanned(t, "--keyspace", "shop"))
-	require.Greater(t, remaining(t, "session", "shop"), 50*time.Minute)
+	require.Contains(t, succeed(t, "restore", "../../test/compat/testdata/backups/keyspaces"), "left out 1 key whose TTL has ended")
+	require.Equal(t, map[string]string{"apples": "7"}, scanned(t, "--keyspace", "shop"))
 	require.Equal(t, map[string]string{"apples": "8"}, scanned(t, "--keyspace", "shop", "--txn"))
 	require.Equal(t, map[string]string{"apples": "9"}, scanned(t, "--keyspace", "DEFAULT"))
 	require.Equal(t, map[string]string{"apples": "10", "zebras": "11"}, scanned(t))

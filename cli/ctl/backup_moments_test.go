@@ -114,7 +114,7 @@ func TestRestoreOfAnyMoment(t *testing.T) {
 	require.ErrorContains(t, err, "is not between them")
 	to := shoaltest.Start(t, shoaltest.Stores(1)).PD()
 	t.Setenv(endpointsVariable, to)
-	ctl(t, "restore", dir, "--until", strconv.FormatUint(moment, 10))
+	ctl(t, "restore", dir, "--until", strconv.FormatUint(moment, 10), "--without", "config")
 	restored := openBank(t, to)
 	require.Equal(t, want, restored.all(t, now(t, restored.client)))
 	_, err = runWith("", "backup", "--log", dir)

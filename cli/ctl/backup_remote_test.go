@@ -137,6 +137,7 @@ func TestBackupInAnObjectStore(t *testing.T) {
 
 	ctl(t, "keyspace", "create", "first") // so the others get other IDs
 	var loaded atomic.Bool
+	fails("schedule.leader-schedule-limit = 7; placement: rule pd/shop): add --with config,placement", "--until", fmt.Sprint(moment))
 	server.Inject(func(r *http.Request) s3test.Fault {
 		if strings.Contains(r.URL.Path, ".snap") {
 			loaded.Store(true)
@@ -146,10 +147,9 @@ func TestBackupInAnObjectStore(t *testing.T) {
 		}
 		return s3test.None
 	})
-	fails("the backup is loaded, and its changes in part", "--until", fmt.Sprint(moment))
+	fails("the backup is loaded, and its changes in part", "--until", fmt.Sprint(moment), "--without", "config,placement")
 	server.Inject(nil)
-	require.Contains(t, said.String(), "--with config would restore what differs from this cluster: schedule.leader-schedule-limit = 7")
-	fails(fmt.Sprint("continue it with --until ", moment))
+	fails(fmt.Sprint("continue it with --until ", moment), "--until", "backup")
 	_, err = with(t.Context(), "restore", "--until", fmt.Sprint(moment), "--with", "config,placement,grants")
 	require.NoError(t, err)
 	restored := openBankIn(t, "shop", to)

@@ -178,10 +178,8 @@ func TestRestoreOfAPrefix(t *testing.T) {
 	require.NotContains(t, ctl(t, "gc"), "shoal-restore")
 	follow(t, dir, now(t, b.client))
 
-	said := new(transcript)
-	_, err = said.run(t.Context(), "restore", dir, "--prefix", "odrers/", "--to-prefix", "none/")
-	require.NoError(t, err)
-	require.Contains(t, said.String(), `warning: the backup has no key with the prefix "odrers/"`)
+	fail(t, `none with the prefix "odrers/"`, "restore", dir, "--prefix", "odrers/", "--to-prefix", "none/")
+	fail(t, "give an earlier --until", "restore", dir, "--prefix", "orders/", "--to-prefix", "none/")
 
 	newCluster(t)
 	ctl(t, "restore", dir, "--until", "latest", "--prefix", "old/", "--to-prefix", "", "--to-keyspace", "shop")

@@ -186,7 +186,7 @@ func TestBackupOfTransactions(t *testing.T) {
 	}{{[]string{full}, before}, {[]string{full, later}, after}} {
 		to := shoaltest.Start(t, shoaltest.Stores(1)).PD()
 		t.Setenv(endpointsVariable, to)
-		ctl(t, append([]string{"restore"}, tc.dirs...)...)
+		ctl(t, append([]string{"restore", "--without", "config"}, tc.dirs...)...)
 		restored := openBank(t, to)
 		got := restored.all(t, now(t, restored.client))
 		require.Equal(t, tc.want, got)
@@ -278,7 +278,7 @@ func TestBackupOfRawKeys(t *testing.T) {
 		return err
 	})
 	require.ErrorIs(t, err, broken)
-	ctl(t, "restore", dir)
+	ctl(t, "restore", dir, "--without", "config")
 	require.Equal(t, want, ctl(t, "kv", "scan"))
 	require.Equal(t, "family\n", ctl(t, "kv", "get", "other", "--cf", "write"))
 	left, err := time.ParseDuration(strings.TrimSpace(ctl(t, "kv", "ttl", "session")))

@@ -29,6 +29,7 @@ type restores struct {
 	with, without                []string
 	fromCluster                  uint64
 	check, quiet, allowGaps      bool
+	permanent                    bool
 	// move is nil without --prefix.
 	move *backup.Move
 	// unfinished is set if the target has rows of an interrupted restore, perhaps of an earlier generation.
@@ -43,17 +44,18 @@ number of stores.
 URL is a full backup. Backups with the changes since then (--since) follow it, in
 their order. The command compares the checksum of all data with the one in the last
 backup. Keep clients away until it has ended. If it is interrupted, run it again.
-A raw key with a TTL is restored with the TTL that remained when it was backed up.
+A key with a TTL keeps its deadline, so one that has expired meanwhile does not return.
 
---until also loads the changes that "shoal ctl backup --log" has written, up to a time,
-a timestamp or the latest one. They lack bulk loads and deleted ranges, so a moment
+The command also loads the changes that "shoal ctl backup --log" has written. --until
+ends them at a time, at a timestamp, or as long ago as a duration such as 10m;
+--until backup leaves them out. They lack bulk loads and deleted ranges, so a moment
 after such a gap is refused, unless you give --allow-gaps. If URL is that of a schedule
-(--every), the command chooses the generation, and --until is latest by default.
-It fails if later data was saved and cannot be read, and names the --until for the older
-state. The path of one generation is a single backup: its log is loaded only with --until.
+(--every), the command chooses the generation. It fails if later data was saved and
+cannot be read, and names the --until for the older state.
 
---with applies the saved config, placement rules or grants before the first row.
-Without it, the command prints what differs.
+--with applies the saved config, placement rules or grants before the first row, and
+--without keeps this cluster's. The restore of a whole cluster is refused while a part
+differs that neither names. Revoked certificates always stay revoked.
 
 --keyspace loads only one keyspace, and leaves the others alone. The keyspace must
 be empty; if there is none with this name, the command creates it. URL can be a
@@ -63,7 +65,8 @@ way for its data into a keyspace.
 
 --prefix brings back the keys of transactions with this prefix while the cluster runs,
 under --to-prefix or in --to-keyspace. The target must be empty, and apart from the source.
-Keys that had a lease or a TTL become permanent.
+Keys that had a lease are left out. --permanent restores them and the expired ones too,
+and lets no copy expire. The command fails if it restores no key.
 
 With --check the command reads the backups, compares the checksums of all their
 files, also of the changes after them, and ends. It fails at damage, and at a gap in
@@ -80,7 +83,7 @@ func restoreCommand(opts *options) *cobra.Command {
   shoal ctl restore s3://backups/shoal --until "2026-01-31 14:59:00" --prefix orders/ --to-prefix old/orders/
   shoal ctl restore /backup/monday /backup/tuesday
   shoal ctl restore /backup/monday --keyspace shop
-  shoal ctl restore /backup/monday --until latest --quiet -o json
+  shoal ctl restore /backup/monday --until backup --quiet -o json
   shoal ctl restore /backup/monday --check`,
 		Args: cobra.MinimumNArgs(1),
 		ValidArgsFunction: func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
@@ -90,14 +93,15 @@ func restoreCommand(opts *options) *cobra.Command {
 	}
 	f, sections := cmd.Flags(), strings.Join(backup.Sections(), ", ")
 	f.StringVar(&r.keyspace, "keyspace", "", "load only this `keyspace`")
-	f.StringVar(&r.until, "until", "", "also load the changes after the backup, up to this `time`")
-	f.BoolVar(&r.allowGaps, "allow-gaps", false, "with --until: restore a moment although the changes before it have a gap")
+	f.StringVar(&r.until, "until", latest, "load the changes after the backup up to this `time`; none with "+onlyBackup)
+	f.BoolVar(&r.allowGaps, "allow-gaps", false, "restore a moment although the changes before it have a gap")
 	f.Uint64Var(&r.fromCluster, "from-cluster", 0, "`ID` of the cluster to restore, if URL has the generations of several")
 	f.StringSliceVar(&r.with, "with", nil, "also restore these `parts`: "+sections)
 	f.StringSliceVar(&r.without, "without", nil, "accept that these `parts` are not restored")
 	f.StringVar(&r.prefix, "prefix", "", "load only the keys of transactions with this `prefix`, into a running cluster")
 	f.StringVar(&r.toPrefix, "to-prefix", "", "with --prefix: the `prefix` that replaces it")
 	f.StringVar(&r.toKeyspace, "to-keyspace", "", "with --prefix: the `keyspace` that gets the keys")
+	f.BoolVar(&r.permanent, "permanent", false, "with --prefix: also restore keys of leases and expired keys, and let none expire")
 	f.Var(&r.readAs, "read-as", "how prefixes are written: escaped, hex, base64 or text")
 	f.BoolVar(&r.check, "check", false, "only read the backups, and report whether they are whole")
 	f.BoolVar(&r.quiet, "quiet", false, "show no progress")
@@ -124,8 +128,8 @@ func (r *restores) checkFlags(given func(flag string) bool) (err error) {
 		return errEmptyKeyspace
 	case given("to-keyspace") && r.toKeyspace == "":
 		return errors.New("--to-keyspace is empty: it must be the name of a keyspace")
-	case !given("prefix") && (given("to-prefix") || given("to-keyspace")):
-		return errors.New(`--to-prefix and --to-keyspace are for --prefix; --prefix "" selects all keys`)
+	case !given("prefix") && (given("to-prefix") || given("to-keyspace") || r.permanent):
+		return errors.New(`--to-prefix, --to-keyspace and --permanent are for --prefix; --prefix "" selects all keys`)
 	case !given("prefix"):
 		return nil
 	case !given("to-prefix"):
@@ -133,7 +137,7 @@ func (r *restores) checkFlags(given func(flag string) bool) (err error) {
 	}
 	prefixes, err := (&forms{in: r.readAs}).parse([]string{r.prefix, r.toPrefix})
 	if err == nil {
-		r.move = &backup.Move{Prefix: prefixes[0], ToPrefix: prefixes[1], ToKeyspace: r.toKeyspace}
+		r.move = &backup.Move{Prefix: prefixes[0], ToPrefix: prefixes[1], ToKeyspace: r.toKeyspace, Permanent: r.permanent}
 	}
 	return err
 }
@@ -151,6 +155,9 @@ type shownRestore struct {
 	Seconds float64      `json:"seconds"`
 	// Moment is the timestamp of the restored state, with or without changes.
 	Moment uint64 `json:"moment,omitempty"`
+	// Expired and Leased count the keys that were left out.
+	Expired uint64 `json:"expired,omitempty"`
+	Leased  uint64 `json:"leased,omitempty"`
 }
 
 func (r *restores) run(cmd *cobra.Command, args []string) (err error) {
@@ -212,16 +219,12 @@ func (r *restores) restore(ctx context.Context, cmd *cobra.Command, places []*st
 	if slices.Contains(r.with, "grants") {
 		o.Settings.Note("the grants were saved at " + form.TimeOf(o.Settings.Saved.Timestamp) + ": repeat later revocations")
 	}
-	if r.move != nil && done.Total.Rows+done.Changes == 0 {
-		warnOf(cmd, fmt.Sprintf("the backup has no key with the prefix %q; for the keys of a keyspace, give --keyspace", r.move.Prefix))
-	}
-	if r.move != nil && !r.quiet {
-		cmd.PrintErrln("The restored keys are permanent, also those that had a lease or a TTL.")
-	}
+	noteLeftOut(&done, o.Settings.Note)
 	took := time.Since(began)
 	shown := shownRestore{
 		Keyspace: done.Keyspace, Total: done.Total, Until: o.Until, Changes: done.Changes,
 		Seconds: took.Seconds(), Moment: max(o.Until, chain[len(chain)-1].Moment()),
+		Expired: done.Expired, Leased: done.Leased,
 	}
 	for _, m := range chain {
 		shown.Directories = append(shown.Directories, m.Place().String())
@@ -231,6 +234,19 @@ func (r *restores) restore(ctx context.Context, cmd *cobra.Command, places []*st
 	}
 	_, err = fmt.Fprintln(cmd.OutOrStdout(), r.text(&shown, took.Round(10*time.Millisecond)))
 	return err
+}
+
+// noteLeftOut describes what the backup has, and the restore has not loaded.
+func noteLeftOut(done *backup.Restored, note func(string)) {
+	for _, name := range done.Deleted {
+		note(fmt.Sprintf("the backup's keyspace %s is left out, because it was deleted before the restored moment", name))
+	}
+	if done.Expired > 0 {
+		note("left out " + form.Count(done.Expired, "key") + " whose TTL has ended")
+	}
+	if done.Leased > 0 {
+		note("left out " + form.Count(done.Leased, "key") + " with a lease; --permanent restores such keys")
+	}
 }
 
 func (r *restores) text(s *shownRestore, took time.Duration) string {

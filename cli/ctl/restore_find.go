@@ -1,11 +1,11 @@
 package ctl
 
 import (
-	"cmp"
 	"context"
 	stderrors "errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -18,18 +18,19 @@ import (
 
 // This file is the part of `ctl restore` that needs no cluster: it finds the backups, and reads them.
 
-// latest is the value of --until that selects all changes.
-const latest = "latest"
+// The values of --until that select all changes, and none.
+const latest, onlyBackup = "latest", "backup"
 
 // parseUntil reads the moment of a restore. It needs no cluster, so a duration counts back from this
 // machine's clock.
 func parseUntil(word string) (backup.Moment, error) {
-	if word == latest {
+	if word == latest || word == onlyBackup {
 		return backup.Moment{Timestamp: backup.Latest}, nil
 	}
 	m, err := form.ParseMoment(word, time.Now())
 	if err != nil {
-		return backup.Moment{}, errors.Errorf("--until is %q; it must be %s, or %s", word, latest, form.Moments)
+		return backup.Moment{}, errors.Errorf("--until is %q; it must be %s, %s, or %s", word, latest,
+			onlyBackup, form.Moments)
 	}
 	return backup.Moment{Timestamp: m.Timestamp, Time: !m.Exact}, nil
 }
@@ -60,7 +61,7 @@ func (r *restores) selection() backup.Selection {
 // find returns the backups to load, and sets the changes and the settings in o.
 func (r *restores) find(ctx context.Context, cmd *cobra.Command, places []*storage.Place, o *backup.RestoreOptions,
 ) ([]*backup.Manifest, error) {
-	moment, err := parseUntil(cmp.Or(r.until, latest))
+	moment, err := parseUntil(r.until)
 	if err != nil {
 		return nil, err
 	}
@@ -68,12 +69,13 @@ func (r *restores) find(ctx context.Context, cmd *cobra.Command, places []*stora
 	switch {
 	case err != nil:
 		return nil, err
+	case len(catalog.Generations) > 0 && r.until == onlyBackup:
+		return nil, errors.Errorf("%s has the backups of a schedule: give --until the FROM of one, which "+
+			"`shoal ctl backup --list` shows", places[0])
 	case len(catalog.Generations) > 0:
 		return r.findGeneration(ctx, cmd, catalog, moment, o)
 	case r.unfinished != nil:
 		return nil, r.unfinished
-	case r.allowGaps && r.until == "":
-		return nil, errors.New("--allow-gaps is for --until: a backup itself has no gaps")
 	}
 	chain, err := backup.OpenChain(ctx, places...)
 	if err != nil {
@@ -85,8 +87,7 @@ func (r *restores) find(ctx context.Context, cmd *cobra.Command, places []*stora
 	}
 	last := chain[len(chain)-1]
 	warnOf(cmd, last.Partial())
-	if r.until == "" {
-		warnOf(cmd, last.LeftOut(ctx))
+	if r.until == onlyBackup || !cmd.Flags().Changed("until") && !last.HasLog() {
 		return chain, nil
 	}
 	o.Step("reading the changes of " + last.Place().String())
@@ -138,8 +139,9 @@ func (r *restores) withoutSettings(cmd *cobra.Command, err error) error {
 	if err == nil || storage.Interrupted(err) {
 		return err
 	}
-	if !slices.Contains(r.without, "grants") || len(r.with) > 0 {
-		return errors.Annotate(err, "the saved grants are unknown; --without grants, in place of any --with, restores only the rows")
+	if slices.ContainsFunc(backup.Sections(), func(name string) bool { return !slices.Contains(r.without, name) }) {
+		return errors.Annotatef(err, "the saved grants, revoked certificates and settings are unknown; --without %s, "+
+			"in place of any --with, restores only the rows", strings.Join(backup.Sections(), ","))
 	}
 	warnOf(cmd, err.Error())
 	return nil
@@ -260,7 +262,7 @@ func checkChain(ctx context.Context, cmd *cobra.Command, places []*storage.Place
 		if err := m.Check(ctx, o.Progress); err != nil {
 			return err
 		}
-		warnings, err := m.CheckChanges(ctx, newest && i == len(chain)-1)
+		end, warnings, err := m.CheckChanges(ctx, newest && i == len(chain)-1)
 		if err != nil {
 			return err
 		}
@@ -268,7 +270,7 @@ func checkChain(ctx context.Context, cmd *cobra.Command, places []*storage.Place
 			warnOf(cmd, warning)
 		}
 		shown.Directories, shown.Total = append(shown.Directories, m.Place().String()), m.Total
-		shown.Moment = m.Moment()
+		shown.Moment = end
 	}
 	return nil
 }

@@ -195,7 +195,8 @@ func (t *Txn) compare(ctx context.Context, members []member) error {
 // binds reports whether a key with this version and digest still has the write that was bound.
 //
 // A restore may give a key and its binding different versions. It may also give the same version to a binding
-// and to a later, permanent value. So among restored rows, only the digest decides.
+// and to a later, permanent value. So among restored rows, only the digest decides, and the restore has
+// deleted the bindings of permanent keys with the same value (saved.go).
 func (t *Txn) binds(b *binding, version uint64, digest []byte) bool {
 	sameWrite := version == b.row.Version || t.restored(b.row) && version <= t.mark.Restored
 	return sameWrite && bytes.Equal(digest, b.Value[:])

@@ -28,7 +28,7 @@ func (o *OrphanScan) Step(ctx context.Context) (Progress, error) {
 	if err != nil {
 		return Progress{}, err
 	}
-	t, rest := Begin(o.store, start), keyrange.Prefix(bindingKey(""))
+	t, rest := Begin(o.store, start), Bindings()
 	if o.cursor != nil {
 		rest.Start = o.cursor
 	}

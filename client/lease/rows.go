@@ -27,9 +27,10 @@ import (
 // Each value begins with a stamp, which is the start timestamp of its transaction; an entry has nothing else.
 // Fields are big endian. TiKV's clients can write anything here, so a malformed row counts as absent.
 const (
-	prefix    = receipt.LeasePrefix
-	stampSize = 8
-	digits    = 16
+	prefix        = receipt.LeasePrefix
+	bindingPrefix = prefix + "key/"
+	stampSize     = 8
+	digits        = 16
 )
 
 // Index is a list of entries in the order of time. Each has its own sweeper, so that a lock never waits
@@ -78,7 +79,7 @@ func rowKeys(ids []ID) [][]byte {
 // puts could keep the renewals and the sweeper from ever committing.
 func CountKey(id ID) []byte { return []byte(prefix + "count/" + id.String()) }
 
-func bindingKey(name string) []byte { return []byte(prefix + "key/" + name) }
+func bindingKey(name string) []byte { return []byte(bindingPrefix + name) }
 
 func memberKey(id ID, name string) []byte { return []byte(prefix + "of/" + id.String() + "/" + name) }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"testing"
@@ -37,6 +38,13 @@ func TestAnEncryptedPlayground(t *testing.T) {
 	c := startCluster(t, dir, "--encrypt", "--in-process", "--kv", "1")
 	require.Contains(t, c.printed(), "keep the master key away from the data")
 	require.Equal(t, mark+"\n", must(t, "ctl", "--pd", c.pd, "kv", "get", "secret"))
+	for _, flag := range []string{"--quiet", "--every=1h"} {
+		out, err := exec.CommandContext(t.Context(), process.Binary(t), "ctl", "--pd", c.pd, "backup", t.TempDir(), flag).CombinedOutput()
+		require.Error(t, err)
+		require.Contains(t, string(out), "this backup would be plaintext")
+	}
+	require.Regexp(t, `(?s)refuses\s+to\s+start.*would be plaintext`, must(t, "ctl", "--pd", c.pd, "health", "-o", "json"))
+	must(t, "ctl", "--pd", c.pd, "backup", t.TempDir(), "--plaintext")
 	c.stop()
 	require.Empty(t, process.Marked(t, dir, mark))
 }

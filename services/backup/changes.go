@@ -50,6 +50,7 @@ type Changes struct {
 	End      uint64
 	segments []segment
 	gaps     []watch.Gap
+	deleted  deletions
 	damage   *damage
 }
 
@@ -256,6 +257,9 @@ func (c *Changes) inspect(ctx context.Context, chunks []*chunk) error {
 		if !reflect.DeepEqual(keyspaces, h.Keyspaces) {
 			keyspaces = h.Keyspaces
 		}
+		if err == nil {
+			c.deleted.learn(&h)
+		}
 		k.inspected, k.bad, k.gaps, k.keyspaces = true, err, appendGaps(nil, rows), keyspaces
 		return nil
 	})
@@ -288,9 +292,9 @@ func (c *Changes) Verify(ctx context.Context, until uint64) error {
 // keyspacesAt returns the keyspaces of a timestamp, from the backup and the inspected chunks. A chunk lists
 // those of the time when it was written, which may be much later.
 //
-// A keyspace that was deleted after the backup remains, because its deletion is a gap. It is in deleted
-// instead if another one has taken its name, which must not get its rows, or if it was never seen in use.
-func (c *Changes) keyspacesAt(until uint64) (all []api.Keyspace, deleted map[uint32]bool) {
+// The log of an earlier release may lack the deletion of a keyspace. That keyspace also counts as deleted if
+// another one has taken its name, which must not get its rows.
+func (c *Changes) keyspacesAt(until uint64) (all []api.Keyspace, deleted registration.KeyspaceIDs) {
 	second, byID := oracle.GetTimeFromTS(until).Unix(), make(map[uint32]api.Keyspace)
 	for _, k := range c.m.Keyspaces {
 		byID[k.ID] = k
@@ -312,7 +316,7 @@ func (c *Changes) keyspacesAt(until uint64) (all []api.Keyspace, deleted map[uin
 			byID[k.ID] = k
 		}
 	}
-	deleted, byName := make(map[uint32]bool), make(map[string]api.Keyspace)
+	deleted, byName := c.deleted.at(until), make(map[string]api.Keyspace)
 	for _, id := range slices.Sorted(maps.Keys(byID)) { // IDs ascend with time
 		k := byID[id]
 		before, taken := byName[k.Name]
@@ -320,10 +324,9 @@ func (c *Changes) keyspacesAt(until uint64) (all []api.Keyspace, deleted map[uin
 			continue
 		}
 		if taken {
-			deleted[before.ID] = true
+			deleted = deleted.With(registration.IDRun{First: before.ID, Last: before.ID})
 		}
-		if byName[k.Name] = k; k.State == api.KeyspaceArchived && k.StateChangedAt < second {
-			deleted[id] = true
+		if byName[k.Name] = k; deleted.Has(id) {
 			delete(byName, k.Name)
 		}
 	}
@@ -388,16 +391,10 @@ func (c *Changes) written() uint64 {
 	return c.damage.until
 }
 
-// LeftOut returns the warning for a restore without the backup's log, or "" if there is no log.
-func (m *Manifest) LeftOut(ctx context.Context) string {
-	if _, found := find(m.listing, changesDir+"/"); !found {
-		return ""
-	}
-	end := ""
-	if c, err := OpenChanges(ctx, m); err == nil { // the restore does not depend on the log
-		end = " up to " + form.TimeOf(c.written())
-	}
-	return fmt.Sprintf("the log in %s has later changes%s, which this restore leaves out: --until latest loads them", m.place, end)
+// HasLog reports whether the backup has a log.
+func (m *Manifest) HasLog() bool {
+	_, found := find(m.listing, changesDir+"/")
+	return found
 }
 
 // Torn returns a warning if the log ends with an incomplete record of an earlier release, and otherwise "".
@@ -417,7 +414,8 @@ func (c *Changes) each(ctx context.Context, until uint64, take func(Row) error) 
 			if row.CommitTs <= after || row.CommitTs > until {
 				continue
 			}
-			if err := take(Row{Key: row.Key, Value: row.Value, Delete: row.OpType == cdcpb.Event_Row_DELETE}); err != nil {
+			deleted := row.OpType == cdcpb.Event_Row_DELETE
+			if err := take(Row{Key: row.Key, Value: row.Value, Delete: deleted, Version: row.CommitTs}); err != nil {
 				return err
 			}
 		}

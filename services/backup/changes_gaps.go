@@ -94,8 +94,10 @@ func (c *Changes) Gap(until uint64, of Selection) *watch.Gap {
 			prefix = append(keyspace.Prefix(keyspace.Txn, all[at].ID), of.Prefix...)
 		}
 	}
+	deleted := c.deleted.at(until)
 	return c.earliest(until, func(g *watch.Gap) bool {
-		return !isDoubt(g) && keyrange.Prefix(prefix).Overlaps(keyrange.Range{Start: g.Start, End: g.End})
+		return !isDoubt(g) && !within(g, deleted) &&
+			keyrange.Prefix(prefix).Overlaps(keyrange.Range{Start: g.Start, End: g.End})
 	})
 }
 

@@ -64,27 +64,27 @@ func (m *Manifest) Check(ctx context.Context, progress func(rows, bytes uint64))
 	return ctx.Err() // some files may not have been read
 }
 
-// CheckChanges reads the whole log of a backup, if it has one. A gap is an error in the newest log, because
-// the latest moment cannot be restored. The warnings are about gaps in other logs, and about bad chunks or
-// records that no restore needs.
-func (m *Manifest) CheckChanges(ctx context.Context, newest bool) (warnings []string, err error) {
-	if _, found := find(m.listing, changesDir+"/"); !found {
-		return nil, nil
+// CheckChanges reads the whole log of a backup, if it has one, and returns the latest moment. A gap is an error
+// in the newest log, because that moment cannot be restored. The warnings are about gaps in other logs, and
+// about bad chunks or records that no restore needs.
+func (m *Manifest) CheckChanges(ctx context.Context, newest bool) (end uint64, warnings []string, err error) {
+	if !m.HasLog() {
+		return m.Moment(), nil, nil
 	}
 	c, err := OpenChanges(ctx, m)
 	if err != nil {
-		return nil, err
+		return 0, nil, err
 	}
 	all := c.chunks()
 	if err := c.inspect(ctx, all); err != nil {
-		return nil, err
+		return 0, nil, err
 	}
 	if err := c.Damage(); err != nil {
-		return nil, err
+		return 0, nil, err
 	}
 	warnings = []string{c.Torn(), c.Doubted(c.End)}
 	if g := c.Gap(math.MaxUint64, Selection{}); g != nil && newest {
-		return nil, errors.Errorf("%s. A restore of later moments would be incomplete: make a new full backup", DescribeGap(g))
+		return 0, nil, errors.Errorf("%s. A restore of later moments would be incomplete: make a new full backup", DescribeGap(g))
 	} else if g != nil {
 		warnings = append(warnings, DescribeGap(g))
 	}
@@ -93,5 +93,5 @@ func (m *Manifest) CheckChanges(ctx context.Context, newest bool) (warnings []st
 			warnings = append(warnings, k.bad.Error()+"; another run has its changes")
 		}
 	}
-	return slices.DeleteFunc(warnings, func(text string) bool { return text == "" }), nil
+	return c.End, slices.DeleteFunc(warnings, func(text string) bool { return text == "" }), nil
 }

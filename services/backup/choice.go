@@ -10,6 +10,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/services/backup/storage"
 )
 
@@ -101,6 +102,13 @@ func (c *Choice) Changes() *Changes {
 	}
 	changes, m := *c.Log.Changes, *c.Log.Backup
 	m.Keyspaces, changes.m = c.Base.Backup.Keyspaces, &m // the log may not have noticed the newest keyspace
+	changes.deleted = slices.Clone(changes.deleted)
+	for _, k := range c.Log.Backup.Keyspaces { // or the last deletion
+		if !slices.ContainsFunc(m.Keyspaces, func(kept api.Keyspace) bool { return kept.ID == k.ID }) {
+			ids := registration.KeyspaceIDs{{First: k.ID, Last: k.ID}}
+			changes.deleted = append(changes.deleted, deletion{ids, c.Base.Timestamp})
+		}
+	}
 	return &changes
 }
 

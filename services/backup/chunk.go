@@ -13,6 +13,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/cdcpb"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
@@ -22,7 +23,8 @@ import (
 //
 // The chunks of a run from number 1 up to this one have all changes above the timestamp FROM and up to
 // RESOLVED, and perhaps later ones. The changes of a key are in the order of their commits. The suffix marks
-// a chunk with gaps, so that a listing and few reads show which moments can be restored. The content is
+// a chunk with gaps, or with the news of a deleted keyspace, so that a listing and few reads show which
+// moments can be restored. The content is
 //
 //	"shoallog"  crc32c of the rest:4  snappy(uvarint(len(header)) header rows)
 //
@@ -76,6 +78,9 @@ type chunkHeader struct {
 	Backup string `json:"backup"`
 	// Keyspaces are those of the cluster, if the keys have the prefixes of their keyspaces.
 	Keyspaces []api.Keyspace `json:"keyspaces,omitempty"`
+	// Deleted are the keyspaces that the cluster had deleted before the timestamp Listed.
+	Deleted registration.KeyspaceIDs `json:"deleted,omitempty"`
+	Listed  uint64                   `json:"listed,omitempty"`
 }
 
 func encodeChunk(h *chunkHeader, rows []*cdcpb.Event_Row) ([]byte, error) {

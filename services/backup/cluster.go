@@ -23,6 +23,7 @@ import (
 	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 	"github.com/shoal-kv/shoal/proto/keyspace"
@@ -124,6 +125,38 @@ func (c *Cluster) timestamp(ctx context.Context) (uint64, error) {
 // repeats its requests until their context ends, so each call needs a timeout.
 func (c *Cluster) openKeys(ctx context.Context, keyspace string) (*kvclient.Client, error) {
 	return kvclient.Open(ctx, c.conn, kvclient.Options{Keyspace: keyspace, UnlimitedReads: true, AllowEmptyValues: true})
+}
+
+// scan calls visit for the present rows of a range, also the reserved ones, until it returns false.
+func (c *Cluster) scan(ctx context.Context, keyspace string, keys keyrange.Range, visit func(kvclient.Row) bool) error {
+	client, err := c.openKeys(ctx, keyspace)
+	if err != nil {
+		return err
+	}
+	defer client.Close(ctx)
+	now, err := c.timestamp(ctx)
+	for more, limit := true, 1; more && err == nil; limit = batchRows { // the first row may be enough
+		var rows []kvclient.Row
+		err = atRate(ctx, func(ctx context.Context) (err error) {
+			rows, more, err = client.Page(ctx, kvclient.Snapshot{TS: now}, kvclient.Scan{Range: keys, Receipts: true}, limit)
+			return err
+		})
+		for _, row := range rows {
+			if keys.Start = keyrange.After(row.Key); !visit(row) {
+				return err
+			}
+		}
+	}
+	return err
+}
+
+// atRate makes a read as soon as the rates of its keyspace allow that.
+func atRate(ctx context.Context, read func(context.Context) error) error {
+	return rawclient.AtRate(ctx, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, retryTimeout)
+		defer cancel()
+		return read(ctx)
+	})
 }
 
 // replica is the replica of a region that serves a request.

@@ -28,7 +28,7 @@ const (
 	remoteChunkEvery, localChunkEvery = 10 * time.Second, time.Second
 	// idleChunkEvery is how often the end of the log advances without changes.
 	idleChunkEvery = time.Minute
-	// tendEvery is how often the log looks at the cluster's settings, keyspaces and stores, and tendTimeout
+	// tendEvery is how often the log looks at the cluster's settings and stores, and tendTimeout
 	// limits that.
 	tendEvery, tendTimeout = 30 * time.Second, 4 * time.Second
 )
@@ -50,6 +50,8 @@ func withoutKeys(warning string) string { return quoted.ReplaceAllString(warning
 type LogOptions struct {
 	// Hold is how long the cluster keeps old versions after the run has ended. Until then the log can continue.
 	Hold time.Duration
+	// Plaintext is that of Options.
+	Plaintext bool
 	// Warn receives texts for the user.
 	Warn func(text string)
 	// State is called when the log has begun, after each chunk, and at least twice a minute.
@@ -85,9 +87,10 @@ type following struct {
 	wanted uint64
 	// written and tended are when the last chunk was begun, and when tend last ran.
 	written, tended time.Time
-	keyspaces       []api.Keyspace
-	settings        *Settings
-	doubted         bool
+	// header has the keyspaces as they were last read.
+	header   chunkHeader
+	settings *Settings
+	doubted  bool
 }
 
 // LogBarrier returns the name of the barrier that keeps old versions for the log of a backup.
@@ -111,7 +114,10 @@ func VerifyLog(ctx context.Context, c *Cluster, log *Changes, hold time.Duration
 // Follow writes the changes after the end of a log until ctx ends. Then it writes what it has received, and
 // returns no error. A *watch.TooOldError means that the log can never continue.
 func Follow(ctx context.Context, c *Cluster, log *Changes, o LogOptions) (LogState, error) {
-	f := &following{LogOptions: o, Cluster: c, log: log, keyspaces: log.m.Keyspaces, written: time.Now()}
+	f := &following{LogOptions: o, Cluster: c, log: log, written: time.Now()}
+	if f.header.Backup = log.m.ID; log.m.prefixed() {
+		f.header.Keyspaces = log.m.Keyspaces
+	}
 	f.next = chunkName{from: log.End, run: randomName(), number: 1, resolved: log.End}
 	f.state = LogState{End: log.End, Gap: log.Gap(Latest, Selection{})}
 	f.pending = f.state
@@ -137,6 +143,9 @@ func Follow(ctx context.Context, c *Cluster, log *Changes, o LogOptions) (LogSta
 func (f *following) open(ctx context.Context) (err error) {
 	m := f.log.m
 	if err := f.check(ctx, m); err != nil {
+		return err
+	}
+	if err := f.checkPlaintext(ctx, m.place, f.Plaintext); err != nil {
 		return err
 	}
 	if last := f.log.files.last; last.path != "" && len(f.log.runs) == 0 && !m.place.Remote() {
@@ -238,57 +247,78 @@ func (f *following) add(ctx context.Context, b *watch.Batch) error {
 
 func (f *following) addGap(g *watch.Gap) {
 	f.rows, f.size, f.next.hasGaps = append(f.rows, gapRow(g)), f.size+len(g.Start)+len(g.End)+rowOverhead, true
-	if !isDoubt(g) && (f.pending.Gap == nil || g.After < f.pending.Gap.After) {
-		f.pending.Gap = g
-	}
+	f.log.gaps = append(f.log.gaps, *g)
 }
 
 // flush writes the next chunk. Only then may gc delete the versions up to its timestamp.
 func (f *following) flush(ctx context.Context) error {
 	f.written = time.Now()
-	h := chunkHeader{Name: f.next.String(), Backup: f.log.m.ID}
 	if f.log.m.prefixed() {
 		if err := f.learnKeyspaces(ctx); err != nil {
 			return err
 		}
-		h.Keyspaces = f.keyspaces
 	}
-	data, err := encodeChunk(&h, f.rows)
+	f.header.Name = f.next.String()
+	data, err := encodeChunk(&f.header, f.rows)
 	if err != nil {
 		return err
 	}
-	if err := f.log.place.Put(ctx, h.Name, data); err != nil {
+	if err := f.log.place.Put(ctx, f.header.Name, data); err != nil {
 		return err
 	}
 	f.watcher.Ack(f.next.resolved)
-	f.pending.End = f.next.resolved
+	if f.pending.End = f.next.resolved; f.next.hasGaps {
+		f.pending.Gap = f.log.Gap(Latest, Selection{})
+		if f.pending.Gap == nil && slices.ContainsFunc(appendGaps(nil, f.rows), func(g watch.Gap) bool { return !isDoubt(&g) }) {
+			f.Warn("that gap is the deletion of a keyspace, which a restore repeats: no action is needed")
+		}
+	}
 	f.state, f.rows, f.size = f.pending, nil, 0
 	f.next.number, f.next.hasGaps = f.next.number+1, false
 	f.State(f.state)
 	return nil
 }
 
-// learnKeyspaces reads the keyspaces again if a row belongs to a new one. A restore needs its name.
+// learnKeyspaces reads the keyspaces for the next chunk. The chunk waits for them only if a row belongs to a
+// new one, whose name a restore needs: the last commits must be saved also when the schedulers are lost.
 func (f *following) learnKeyspaces(ctx context.Context) error {
 	isNew := func(row *cdcpb.Event_Row) bool {
 		id, prefixed := keyspace.IDOf(row.Key)
-		_, known := slices.BinarySearchFunc(f.keyspaces, id,
+		_, known := slices.BinarySearchFunc(f.header.Keyspaces, id,
 			func(k api.Keyspace, id uint32) int { return int(k.ID) - int(id) })
 		return prefixed && row.Type == cdcpb.Event_COMMITTED && !known
 	}
-	if !slices.ContainsFunc(f.rows, isNew) {
-		return nil
-	}
 	for began := time.Now(); ; {
-		all, err := f.allKeyspaces(ctx)
-		if err == nil {
-			f.keyspaces = all // one that is still unknown was deleted, which is a gap
-			return nil
-		}
-		if time.Since(began) > retryTimeout || !wait.Sleep(ctx, time.Second) {
+		if err := f.readKeyspaces(ctx); err == nil || !slices.ContainsFunc(f.rows, isNew) {
+			return nil //nolint:nilerr // the next chunk records what has changed
+		} else if time.Since(began) > retryTimeout || !wait.Sleep(ctx, time.Second) {
 			return errors.Annotate(err, "the keyspaces cannot be read")
 		}
 	}
+}
+
+// readKeyspaces fills the header, and marks the next chunk if it is the first one with a deletion.
+func (f *following) readKeyspaces(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, tendTimeout)
+	defer cancel()
+	all, err := f.allKeyspaces(ctx)
+	if err != nil {
+		return err
+	}
+	cluster, err := f.pd.Cluster(ctx) // after the list, which a deleted keyspace leaves last
+	if err != nil {
+		return err
+	}
+	now, err := f.timestamp(ctx)
+	if err != nil {
+		return err
+	}
+	f.header.Keyspaces, f.header.Deleted, f.header.Listed = all, cluster.Deleted(), now
+	known := len(f.log.deleted)
+	if f.log.deleted.learn(&f.header); len(f.log.deleted) > known {
+		f.next.hasGaps, f.wanted = true, max(f.wanted, now)
+	}
+	return nil
 }
 
 // tend records what the feed does not show. What fails is tried again the next time.
@@ -301,9 +331,6 @@ func (f *following) tend(ctx context.Context) error {
 		return err
 	}
 	if now, err := f.readSettings(ctx); err == nil {
-		if f.log.m.prefixed() {
-			f.keyspaces = now.Keyspaces
-		}
 		f.settings, _ = now.replace(ctx, f.log.m.place, f.settings)
 	}
 	if f.doubted {

@@ -1,13 +1,14 @@
 package backup
 
 import (
+	"cmp"
 	"context"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -131,15 +132,34 @@ func (r *restoring) chooseKeyspace(ctx context.Context) error {
 	if m.Keyspace != "" {
 		return nil
 	}
-	names := make(map[string]bool)
-	for _, k := range r.keyspaces {
-		names[k.Name] = true
-	}
-	if !names[r.Keyspace] {
-		return errors.Errorf("the backup has no keyspace %q; it has %s", r.Keyspace,
-			strings.Join(slices.Sorted(maps.Keys(names)), ", "))
+	if !slices.ContainsFunc(r.keyspaces, func(k api.Keyspace) bool { return k.Name == r.Keyspace }) {
+		return r.errNoKeyspace(r.Keyspace)
 	}
 	return nil
+}
+
+// errNoKeyspace returns the error for a keyspace that the restored moment lacks.
+func (r *restoring) errNoKeyspace(name string) error {
+	if slices.ContainsFunc(r.chain[0].Keyspaces, func(k api.Keyspace) bool { return k.Name == name }) {
+		return errors.Errorf("keyspace %q was deleted before %s: give an earlier moment, such as --until %d", name,
+			form.TimeOf(r.Until), r.chain[0].Timestamp)
+	}
+	var names []string
+	for _, k := range r.keyspaces {
+		names = append(names, k.Name)
+	}
+	slices.Sort(names)
+	return errors.Errorf("the backup has no keyspace %q; it has %s", name, cmp.Or(strings.Join(names, ", "), "none"))
+}
+
+// deletedNames returns the selected keyspaces of the backup that were deleted before the restored moment.
+func (r *restoring) deletedNames() (names []string) {
+	for _, k := range r.chain[0].Keyspaces {
+		if r.deleted.Has(k.ID) && r.selects(space{keyspace: k.Name}) {
+			names = append(names, k.Name)
+		}
+	}
+	return names
 }
 
 // checkFamilies returns an error if the backup has raw keys that a keyspace cannot have.

@@ -18,6 +18,7 @@
 //	changes.go     the log of changes after a backup, with which a restore rebuilds any later moment
 //	follow.go      writing the log
 //	replay.go      loading the log
+//	bindings.go    leases and TTLs of transactions
 //	prefix.go      a restore of one prefix into a running cluster
 //	settings.go    settings, placement rules and grants
 //	generation.go  the backups of a schedule; retention.go deletes them, and service.go makes them
@@ -76,6 +77,9 @@ type Manifest struct {
 	Scheduled bool `json:"scheduled,omitempty"`
 	// Restoring names the keyspaces that were being restored during the backup, which may lack their rows.
 	Restoring []string `json:"restoring,omitempty"`
+	// Outdated has the results of lease.Outdated by keyspace: their keys are permanent, although the files bind
+	// them to a lease or a deadline.
+	Outdated map[string][]string `json:"outdated,omitempty"`
 	// Began is the time when the first command began, and Ended the time when the last one ended. Ended is zero
 	// while parts are missing.
 	Began time.Time `json:"began"`

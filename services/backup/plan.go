@@ -55,7 +55,7 @@ func (r *restoring) plan(ctx context.Context) error {
 	for _, m := range r.chain {
 		jobs := make(map[space]*job)
 		for _, f := range m.Files {
-			if !r.selects(f.rows) || r.deleted[f.rows.id] {
+			if !r.selects(f.rows) || r.deleted.Has(f.rows.id) {
 				continue
 			}
 			to := r.target(f.rows)
@@ -117,7 +117,7 @@ func (j *job) sumUp(ctx context.Context, f *File) (first []byte, err error) {
 		if first == nil {
 			first = bytes.Clone(key)
 		}
-		moved.AddRow(byte(engine.Default), key, row.Value, row.TTL) // only a row that expires has a TTL
+		moved.AddRow(byte(engine.Default), key, row.Value, row.expiry)
 		return nil
 	})
 	f.Summary = moved

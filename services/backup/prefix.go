@@ -11,6 +11,7 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/client/lease"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/keyspace"
@@ -28,6 +29,9 @@ type Move struct {
 	Prefix, ToPrefix []byte
 	// ToKeyspace gets the rows. If it is empty, RestoreOptions.Keyspace or the keyspace of the backup does.
 	ToKeyspace string
+	// Permanent copies all keys, and lets none of them expire. Otherwise a copy keeps the deadline of its key,
+	// and keys of leases are left out, because the leases belong to the source.
+	Permanent bool
 }
 
 // moving is the restore of a prefix in progress. Its Keyspace is the target.
@@ -36,6 +40,8 @@ type moving struct {
 	Move
 	// source is the name of the keyspace in the backup; empty for keys of API version 1.
 	source string
+	// bindings are those of the source's keys, or nil if the copies are permanent.
+	bindings lease.Saved
 }
 
 // RestorePrefix loads the keys with a prefix from a result of OpenChain. It writes nothing unless the target
@@ -44,7 +50,7 @@ type moving struct {
 func RestorePrefix(ctx context.Context, c *Cluster, chain []*Manifest, move Move, o RestoreOptions,
 ) (done Restored, err error) {
 	p := &moving{restoring: restoring{RestoreOptions: o, Cluster: c, chain: chain}, Move: move}
-	if err := inOrder(ctx, p.chooseSpaces, p.checkTarget, p.prepareTarget); err != nil {
+	if err := inOrder(ctx, p.chooseSpaces, p.checkTarget, p.revokeKeys, p.prepareTarget); err != nil {
 		return done, err
 	}
 	own := p.mark()
@@ -58,7 +64,26 @@ func RestorePrefix(ctx context.Context, c *Cluster, chain []*Manifest, move Move
 	if err != nil {
 		return done, adviseAgain(err, "the prefix is loaded in part")
 	}
-	return done, c.finish(ctx, own)
+	if err := c.finish(ctx, own); err != nil {
+		return done, err
+	}
+	return done, p.checkCopied(ctx, &done)
+}
+
+// checkCopied returns an error if the target has got no key.
+func (p *moving) checkCopied(ctx context.Context, done *Restored) error {
+	switch key, err := p.firstKey(ctx); {
+	case key != nil || err != nil:
+		return errors.Annotate(err, "all is loaded, but the target cannot be read")
+	case done.Expired+done.Leased > 0:
+		return errors.Errorf("no key is restored, because those with the prefix %q have expired or had a lease: "+
+			"--permanent restores them", p.Prefix)
+	case done.Total.Rows+done.Changes > 0:
+		return errors.Errorf("no key is restored, because those with the prefix %q were deleted before that moment: "+
+			"give an earlier --until", p.Prefix)
+	}
+	return errors.Errorf("no key is restored, because the backup has none with the prefix %q: check it, and name the "+
+		"keyspace of the keys with --keyspace", p.Prefix)
 }
 
 // markedBytes is how much of the target's prefix a mark has.
@@ -85,7 +110,7 @@ func (p *moving) chooseSpaces(context.Context) error {
 		p.keyspaces, p.deleted = p.Changes.keyspacesAt(p.Until)
 	}
 	if p.source != "" && !slices.ContainsFunc(p.keyspaces, func(k api.Keyspace) bool { return k.Name == p.source }) {
-		return errors.Errorf("the backup has no keyspace %q", p.source)
+		return p.errNoKeyspace(p.source)
 	}
 	p.Keyspace = cmp.Or(p.ToKeyspace, p.Keyspace, p.source)
 	if m.Cluster == p.id && p.Keyspace == p.source && keyrange.Prefix(p.Prefix).Overlaps(keyrange.Prefix(p.ToPrefix)) {
@@ -141,28 +166,21 @@ func (p *moving) checkTarget(ctx context.Context) error {
 	if _, exists := p.ids[p.Keyspace]; p.unused || p.Keyspace != "" && !exists {
 		return nil
 	}
-	return p.checkTargetEmpty(ctx)
+	key, err := p.firstKey(ctx)
+	if key == nil {
+		return err
+	}
+	return p.blame(ctx, own,
+		errors.Errorf("the target is not empty: it has the key %q. Choose another --to-prefix or --to-keyspace", key))
 }
 
-func (p *moving) checkTargetEmpty(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
-	defer cancel()
-	client, err := p.openKeys(ctx, p.Keyspace)
-	if err != nil {
-		return err
-	}
-	defer client.Close(ctx)
-	now, err := client.Snapshot(ctx, kvclient.Level{})
-	if err != nil {
-		return err
-	}
-	target := kvclient.Scan{Range: keyrange.Prefix(p.ToPrefix), KeysOnly: true, Receipts: true}
-	rows, _, err := client.Page(ctx, now, target, 1)
-	if err != nil || len(rows) == 0 {
-		return err
-	}
-	return p.blame(ctx, p.mark(),
-		errors.Errorf("the target is not empty: it has the key %q. Choose another --to-prefix or --to-keyspace", rows[0].Key))
+// firstKey returns the first key of the target, or nil.
+func (p *moving) firstKey(ctx context.Context) (key []byte, err error) {
+	err = p.scan(ctx, p.Keyspace, keyrange.Prefix(p.ToPrefix), func(row kvclient.Row) bool {
+		key = row.Key
+		return false
+	})
+	return key, err
 }
 
 // prepareTarget creates the keyspace, and sets the kind of data of an unused cluster.
@@ -186,53 +204,109 @@ func (p *moving) prepareTarget(ctx context.Context) error {
 // copy writes the selected rows of the backups, and then the selected changes.
 func (p *moving) copy(ctx context.Context) (done Restored, err error) {
 	done.Keyspace = p.Keyspace
-	_, err = p.inRounds(ctx, commitAgain, p.Progress, func(write func(string, Row) error) error {
-		move := func(r Row, rows *uint64) error {
-			rest, selected := bytes.CutPrefix(r.Key, p.Prefix)
-			// Leases and receipts describe the keys and the versions of the source, so the copies have none.
-			if !selected || bytes.HasPrefix(r.Key, []byte(receipt.Prefix)) {
-				return nil
+	if !p.Permanent {
+		if p.bindings, err = p.readBindings(ctx); err != nil {
+			return done, err
+		}
+	}
+	now, err := p.timestamp(ctx)
+	if err != nil {
+		return done, err
+	}
+	leased, expired := make(map[string]bool), make(map[string]bool)
+	_, err = p.inRounds(ctx, p.commitWithDeadlines, p.Progress, func(write func(string, Row) error) error {
+		return p.eachSelected(ctx, func(r Row) error {
+			// An earlier value of a key that is left out may be written already.
+			switch id, deadline := p.bindings.Expiry(r.Key, r.Value); {
+			case r.Delete:
+			case id != 0:
+				leased[string(r.Key)], r.Delete = true, true
+			case deadline != 0 && deadline <= now:
+				expired[string(r.Key)], r.Delete = true, true
 			}
-			if r.Key = slices.Concat(p.ToPrefix, rest); len(r.Key) == 0 {
+			if r.Key = slices.Concat(p.ToPrefix, r.Key[len(p.Prefix):]); len(r.Key) == 0 {
 				return errors.Errorf("the key %q would become empty: give a --to-prefix", p.Prefix)
 			}
-			if *rows++; rows == &done.Total.Rows {
-				done.Total.Bytes += uint64(len(r.Key) + len(r.Value))
+			if r.Version > 0 {
+				done.Changes++
+			} else if !r.Delete {
+				done.Total.Rows, done.Total.Bytes = done.Total.Rows+1, done.Total.Bytes+uint64(len(r.Key)+len(r.Value))
 			}
 			return write(p.Keyspace, r)
-		}
-		for _, m := range p.chain {
-			p.Step("loading " + m.place.String())
-			for i := range m.Files {
-				if f := &m.Files[i]; p.mayBeIn(f) {
-					if err := m.readFile(ctx, f, func(r Row) error { return move(r, &done.Total.Rows) }); err != nil {
-						return err
-					}
-				}
-			}
-		}
-		if p.Changes == nil {
-			return nil
-		}
-		p.Step("loading the changes up to " + form.TimeOf(p.Until))
-		return p.Changes.bySpace(ctx, p.Until, func(keyspace string, r Row) error {
-			if keyspace != p.source {
-				return nil
-			}
-			return move(r, &done.Changes)
 		})
 	})
+	done.Leased, done.Expired = uint64(len(leased)), uint64(len(expired))
 	return done, err
 }
 
-// mayBeIn reports whether a file may have keys with the prefix.
-func (p *moving) mayBeIn(f *File) bool {
-	if f.rows.data != registration.TxnData || f.rows.keyspace != p.source || p.deleted[f.rows.id] {
+// eachSelected calls take for the rows with the prefix in the backups, and then for those in the log.
+func (p *moving) eachSelected(ctx context.Context, take func(Row) error) error {
+	selected := func(keyspace string, r Row) error {
+		// Leases and receipts describe the keys and the versions of the source, so they are not copied.
+		if keyspace != p.source || !bytes.HasPrefix(r.Key, p.Prefix) || bytes.HasPrefix(r.Key, []byte(receipt.Prefix)) {
+			return nil
+		}
+		return take(r)
+	}
+	p.Step("loading " + p.chain[len(p.chain)-1].place.String())
+	err := p.readFiles(ctx, keyrange.Prefix(p.Prefix), func(r Row) error { return selected(p.source, r) })
+	if err != nil || p.Changes == nil {
+		return err
+	}
+	p.Step("loading the changes up to " + form.TimeOf(p.Until))
+	return p.Changes.bySpace(ctx, p.Until, selected)
+}
+
+// readFiles calls take for all rows of the source's files that may have some keys.
+func (p *moving) readFiles(ctx context.Context, keys keyrange.Range, take func(Row) error) error {
+	for _, m := range p.chain {
+		for i := range m.Files {
+			if f := &m.Files[i]; p.mayBeIn(f, keys) {
+				if err := m.readFile(ctx, f, take); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
+
+func (p *moving) mayBeIn(f *File, keys keyrange.Range) bool {
+	if f.rows.data != registration.TxnData || f.rows.keyspace != p.source || p.deleted.Has(f.rows.id) {
 		return false
 	}
-	keys := keyrange.Prefix(p.Prefix)
 	if keys.Start = f.rows.stored(keys.Start); len(keys.End) > 0 {
 		keys.End = f.rows.stored(keys.End)
 	}
 	return keys.Overlaps(keyrange.Range{Start: f.Start, End: f.End})
+}
+
+// commitWithDeadlines commits copies together with the rows that let them expire like their sources.
+func (p *moving) commitWithDeadlines(ctx context.Context, client *kvclient.Client, b *batch) error {
+	var puts []lease.Put
+	for i, key := range b.keys {
+		_, deadline := p.bindings.Expiry(slices.Concat(p.Prefix, key[len(p.ToPrefix):]), b.values[i])
+		if deadline != 0 && b.values[i] != nil {
+			puts = append(puts, lease.Put{Key: key, Value: b.values[i], Deadline: deadline})
+		}
+	}
+	if len(puts) == 0 {
+		return commitAgain(ctx, client, b)
+	}
+	var rows []lease.Row
+	err := atRate(ctx, func(ctx context.Context) error {
+		start, err := p.timestamp(ctx)
+		if err == nil {
+			rows, err = lease.Begin(client.LeaseStore(), start).Bind(ctx, puts)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	all := &batch{keys: slices.Clone(b.keys), values: slices.Clone(b.values), bytes: b.bytes}
+	for _, row := range rows {
+		all.add(Row{Key: row.Key, Value: row.Value, Delete: row.Value == nil})
+	}
+	return commitAgain(ctx, client, all)
 }

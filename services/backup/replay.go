@@ -155,7 +155,7 @@ func (c *Changes) bySpace(ctx context.Context, until uint64, take func(keyspace 
 		if !c.m.prefixed() || !prefixed {
 			return take(c.m.Keyspace, r)
 		}
-		if deleted[id] {
+		if deleted.Has(id) {
 			return nil
 		}
 		if names[id] == "" {
@@ -166,10 +166,9 @@ func (c *Changes) bySpace(ctx context.Context, until uint64, take func(keyspace 
 	})
 }
 
-// replay writes the changes up to Until to the cluster, which has the rows of the backups. It returns their
-// number.
+// replay writes the changes up to Until, if any, to the cluster, which has the rows of the backups. It returns
+// their number.
 func (r *restoring) replay(ctx context.Context) (changes uint64, err error) {
-	r.Step("loading the changes up to " + form.TimeOf(r.Until))
 	replaying := r.mark()
 	replaying.until = r.Until
 	err = r.during(ctx, replaying, func(ctx context.Context) error {
@@ -177,8 +176,13 @@ func (r *restoring) replay(ctx context.Context) (changes uint64, err error) {
 		if err := r.endMarks(ctx, func(m mark) bool { return m.same(replaying) && m.until != r.Until }); err != nil {
 			return err
 		}
-		changes, err = r.writeChanges(ctx, commitAgain, r.Progress)
-		return err
+		if r.Changes != nil {
+			r.Step("loading the changes up to " + form.TimeOf(r.Until))
+			if changes, err = r.writeChanges(ctx, commitAgain, r.Progress); err != nil {
+				return err
+			}
+		}
+		return r.deleteOutdated(ctx)
 	})
 	return changes, adviseAgain(err, "the backup is loaded, and its changes in part")
 }

@@ -5,8 +5,8 @@ import (
 	stderrors "errors"
 	"math"
 	"slices"
+	"strings"
 	"sync"
-	"time"
 
 	"github.com/pingcap/errors"
 
@@ -37,7 +37,7 @@ type RestoreOptions struct {
 	// Settings determine what is restored beside the rows.
 	Settings SettingsOptions
 	// Load writes rows to the cluster. If it cannot write any, Puts is used: stores of an earlier release, and
-	// those with another engine, ingest no tables.
+	// those with another engine, ingest no tables. Puts also writes the transactions that a log must see.
 	Load, Puts Load
 	// Step is called when the next step begins.
 	Step func(what string)
@@ -52,6 +52,11 @@ type Restored struct {
 	Changes uint64
 	// Keyspace is the name of the only keyspace that got rows, or empty.
 	Keyspace string
+	// Expired counts the keys that were left out because their TTL has ended, and Leased those that were left out
+	// because they had a lease.
+	Expired, Leased uint64
+	// Deleted are the keyspaces of the backup that were left out, because the log has their deletion.
+	Deleted []string
 }
 
 // restoring is a restore in progress.
@@ -62,7 +67,7 @@ type restoring struct {
 	// keyspaces are those of the backup, and those that were created before Until. The rows of the IDs in
 	// deleted are not loaded.
 	keyspaces []api.Keyspace
-	deleted   map[uint32]bool
+	deleted   registration.KeyspaceIDs
 	// interrupted are the marks that an earlier run of this restore has left.
 	interrupted []mark
 	// unused is set if the cluster had no kind of data before the restore.
@@ -72,6 +77,8 @@ type restoring struct {
 	ids      map[string]uint32
 	disabled map[string]bool
 	jobs     []*job
+	// logged is set if the log of a backup follows the cluster.
+	logged bool
 	// expires is the unix time from which on the first loaded key may have expired.
 	expires int64
 }
@@ -79,7 +86,7 @@ type restoring struct {
 // Restore loads a result of OpenChain into an empty cluster or keyspace.
 func Restore(ctx context.Context, c *Cluster, chain []*Manifest, o RestoreOptions) (done Restored, err error) {
 	r := &restoring{RestoreOptions: o, Cluster: c, chain: chain, expires: math.MaxInt64}
-	if err := inOrder(ctx, r.chooseKeyspace, r.checkCluster, r.checkSettings, r.endOthers, r.prepare); err != nil {
+	if err := inOrder(ctx, r.chooseKeyspace, r.checkCluster, r.checkSettings, r.findLogs, r.endOthers, r.prepare); err != nil {
 		return done, err
 	}
 	if err := r.rewind(ctx); err != nil {
@@ -89,7 +96,8 @@ func Restore(ctx context.Context, c *Cluster, chain []*Manifest, o RestoreOption
 	if done.Total, err = r.loadAndCompare(ctx); err != nil {
 		return done, err
 	}
-	if r.Changes != nil {
+	done.Expired, done.Deleted = totalOf(r.parts()).Expiring.Rows-done.Total.Expiring.Rows, r.deletedNames()
+	if r.held().HasTransactions() {
 		if done.Changes, err = r.replay(ctx); err != nil {
 			return done, err
 		}
@@ -123,7 +131,7 @@ func inOrder(ctx context.Context, steps ...func(context.Context) error) error {
 // cluster has a kind of data, and would save it without rows.
 func (r *restoring) prepare(ctx context.Context) error {
 	err := r.during(ctx, r.mark(), func(ctx context.Context) error {
-		return inOrder(ctx, r.createKeyspaces, r.settleKind, r.applySettings, r.plan, r.suspendLeases)
+		return inOrder(ctx, r.createKeyspaces, r.settleKind, r.revokeKeys, r.applySettings, r.plan, r.suspendLeases)
 	})
 	if err != nil && len(r.interrupted) == 0 { // no row is loaded, so there is nothing to continue
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastWords)
@@ -147,7 +155,7 @@ func (r *restoring) loadAndCompare(ctx context.Context) (total Total, err error)
 	if err != nil {
 		return total, err
 	}
-	complete := len(r.interrupted) == 0 && time.Now().Unix() < r.expires
+	complete := len(r.interrupted) == 0 && r.pd.Now().Unix() < r.expires
 	for _, s := range found {
 		total.Sum.Add(s.Lasting)
 		total.Expiring.Add(s.Expiring)
@@ -206,6 +214,16 @@ func (r *restoring) checkCluster(ctx context.Context) error {
 		return err
 	}
 	return r.checkEnabled()
+}
+
+// findLogs sets logged. Ingested rows would be a gap in such a log, so that the copy of one keyspace would
+// stop the restore of the whole cluster.
+func (r *restoring) findLogs(ctx context.Context) error {
+	points, err := r.pd.SafePoints(ctx)
+	r.logged = slices.ContainsFunc(points.Barriers, func(b api.Barrier) bool {
+		return strings.HasPrefix(b.ServiceID, api.BackupLogBarrier) && b.ExpiredAt > r.pd.Now().Unix()
+	})
+	return err
 }
 
 func (r *restoring) endOthers(ctx context.Context) error { return r.endOverlapping(ctx, r.mark()) }
@@ -327,19 +345,25 @@ func (r *restoring) sum(ctx context.Context, spans []keyrange.Range,
 	})
 }
 
-// clockSlack is the number of seconds by which the clock of a store may be ahead of this machine's. The
+// clockSlack is the number of seconds by which the clock of a store may be ahead of the scheduler's. The
 // store's clock decides whether a key has expired.
 const clockSlack = 60
 
-// noteExpiry returns the source of rows whose TTLs start at began or later, and records when the first one
-// ends.
-func (r *restoring) noteExpiry(rows *source, began time.Time) func() (Row, error) {
+// unexpired returns the source of the rows whose deadline has not passed, with the TTL that remains until then.
+// It records when the first one ends.
+func (r *restoring) unexpired(rows *source) func() (Row, error) {
 	return func() (Row, error) {
-		row, err := rows.next()
-		if row.TTL > 0 {
-			r.expires = min(r.expires, began.Unix()+int64(min(row.TTL, math.MaxInt32))-clockSlack)
+		for {
+			row, err := rows.next()
+			if err != nil || row.expiry == 0 {
+				return row, err
+			}
+			r.expires = min(r.expires, int64(min(row.expiry, math.MaxInt64))-clockSlack)
+			if now := uint64(r.pd.Now().Unix()); row.expiry > now {
+				row.TTL = row.expiry - now
+				return row, nil
+			}
 		}
-		return row, err
 	}
 }
 
@@ -380,7 +404,10 @@ func (r *restoring) load(ctx context.Context) error {
 
 // loadJob loads the rows of a job.
 func (r *restoring) loadJob(ctx context.Context, j *job) error {
-	began := time.Now() // no TTL starts earlier
+	preferred := r.Load
+	if r.logged && j.to.data == registration.TxnData {
+		preferred = r.Puts
+	}
 	for _, cf := range engine.DataCFs {
 		var rows *source
 		begun := false
@@ -389,7 +416,7 @@ func (r *restoring) loadJob(ctx context.Context, j *job) error {
 				return rows.close()
 			}
 			err := load(ctx, Part{
-				Data: j.to.data, Keyspace: j.to.keyspace, CF: cf, Source: r.noteExpiry(rows, began),
+				Data: j.to.data, Keyspace: j.to.keyspace, CF: cf, Source: r.unexpired(rows),
 				Progress: func(rows, bytes uint64) {
 					begun = true
 					r.Progress(rows, bytes)
@@ -400,7 +427,7 @@ func (r *restoring) loadJob(ctx context.Context, j *job) error {
 			}
 			return err
 		}
-		err := write(r.Load)
+		err := write(preferred)
 		var damaged *DamagedError
 		if err != nil && !begun && ctx.Err() == nil && !stderrors.As(err, &damaged) && !storage.Interrupted(rows.err) {
 			err = write(r.Puts)

@@ -20,8 +20,10 @@ type Row struct {
 	Key, Value []byte
 	// Delete is set for a key that was deleted.
 	Delete bool
-	// TTL is the remaining TTL in seconds, or 0 for a row that never expires.
-	TTL uint64
+	// Version is the commit timestamp of a change in a log, and otherwise 0.
+	Version uint64
+	// expiry is the unix time at which a raw key expires, or 0. For Load, TTL has the seconds until then.
+	expiry, TTL uint64
 }
 
 // Part is what Load writes: sorted rows of one column family. Source returns io.EOF after the last one.
@@ -136,9 +138,7 @@ func (s *source) next() (row Row, err error) {
 		return row, s.err
 	}
 	value, expiry, deleted, err := s.m.split(s.at.rows, s.pairs.Value())
-	if row.Value, row.Delete = value, deleted; expiry > 0 {
-		row.TTL = max(expiry, s.at.Time+1) - s.at.Time // both times come from the store that sent the row
-	}
+	row.Value, row.Delete, row.expiry = value, deleted, expiry
 	if s.sum != nil && !deleted {
 		s.sum.AddRow(byte(s.cf), s.pairs.Key(), value, expiry)
 	}

@@ -90,7 +90,7 @@ type service struct {
 }
 
 // Serve runs a schedule until ctx ends. It repeats what fails, and returns an error only if the place belongs
-// to another kind of backups, another keyspace or another key.
+// to another kind of backups, another keyspace or another key, or if it needs a key.
 func Serve(ctx context.Context, c *Cluster, place *storage.Place, o Schedule) error {
 	s := &service{
 		Schedule: o, Cluster: c, place: place, unusable: make(map[uint64]bool), failures: make(map[string]string),
@@ -151,6 +151,9 @@ func (s *service) note(activity string, err error) {
 // work waits until no other service works, and then works until something fails.
 func (s *service) work(ctx context.Context) error {
 	confirmed, err := checkPlace(ctx, s.place, s.id, s.Keyspace)
+	if err == nil {
+		err = s.checkPlaintext(ctx, s.place, s.Plaintext)
+	}
 	if err != nil {
 		return err
 	}

@@ -158,7 +158,7 @@ func (l *logs) follow(ctx context.Context, k *keptLog) error {
 	}
 	var begun sync.Once
 	_, err = Follow(ctx, s.Cluster, changes, LogOptions{
-		Hold: max(s.MaxLag, time.Second), Warn: s.Warn, others: mostLogs - 1,
+		Hold: max(s.MaxLag, time.Second), Warn: s.Warn, Plaintext: s.Plaintext, others: mostLogs - 1,
 		State: func(state LogState) {
 			begun.Do(func() { l.release(ctx, barrierOf(m.ID)) })
 			l.update(k, state)

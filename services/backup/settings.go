@@ -180,7 +180,8 @@ func NewestSettings(ctx context.Context, backups ...*Manifest) (newest *Settings
 type SettingsOptions struct {
 	// Saved is nil for a backup of an earlier release.
 	Saved *Settings
-	// With are the sections to apply. Of the others, Note receives what differs, unless Without names them.
+	// With are the sections to apply, and Without those to leave as they are. If another section differs, the
+	// restore of a whole cluster is refused, and that of a keyspace passes the differences to Note.
 	With, Without []string
 	Note          func(text string)
 }
@@ -203,6 +204,8 @@ type transfer struct {
 type change struct {
 	// what names the differences for the user; there are none if it is empty.
 	what []string
+	// optional is set if a restore without the change drops nothing that an administrator has set in the section.
+	optional bool
 	// refusal is the reason why the change must not be made, or nil.
 	refusal error
 	apply   func(ctx context.Context) error
@@ -249,12 +252,29 @@ func (r *restoring) checkSettings(ctx context.Context) error {
 	if err := o.checkProtection(t.present, r.Keyspace == ""); err != nil {
 		return err
 	}
+	return o.checkSections(t)
+}
+
+// checkSections returns an error if a chosen section cannot be applied. For a whole cluster, the user must also
+// decide about each section that differs: to drop it may leave three replicas in one zone in place of five in
+// three zones, and to apply it may undo what was set for this cluster.
+func (o *SettingsOptions) checkSections(t *transfer) error {
+	var undecided, differences []string
 	for _, s := range sections {
-		if c := s.compare(t); len(c.what) > 0 && c.refusal != nil && slices.Contains(o.With, s.name) {
+		switch c := s.compare(t); {
+		case len(c.what) == 0 || slices.Contains(o.Without, s.name):
+		case slices.Contains(o.With, s.name) && c.refusal != nil:
 			return errors.Annotatef(c.refusal, "--with %s is refused, and nothing is restored", s.name)
+		case !slices.Contains(o.With, s.name) && t.into == "" && !c.optional:
+			undecided, differences = append(undecided, s.name), append(differences, s.name+": "+some(c.what))
 		}
 	}
-	return nil
+	if len(undecided) == 0 {
+		return nil
+	}
+	return errors.Errorf("nothing is restored, because the saved settings differ from this cluster's (%s): "+
+		"add --with %s to restore them, or --without %[2]s to keep this cluster's", strings.Join(differences, "; "),
+		strings.Join(undecided, ","))
 }
 
 // checkProtection returns an error if everybody could read rows that grants have protected. whole is set if
@@ -286,6 +306,7 @@ func (r *restoring) applySettings(ctx context.Context) error {
 		}
 		switch c := s.compare(t); {
 		case len(c.what) == 0 || slices.Contains(o.Without, s.name):
+		case !slices.Contains(o.With, s.name) && c.optional:
 		case !slices.Contains(o.With, s.name):
 			o.Note(fmt.Sprintf("--with %s would restore what differs from this cluster: %s", s.name, some(c.what)))
 		default:

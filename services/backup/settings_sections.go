@@ -25,6 +25,7 @@ import (
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
+	"github.com/shoal-kv/shoal/scheduler/schedule"
 	"github.com/shoal-kv/shoal/scheduler/schedule/placement"
 )
 
@@ -105,8 +106,19 @@ func (t *transfer) placement() (c change) {
 			c.what = append(c.what, "group "+b.ID)
 		}
 	}
+	c.optional = len(wanted) == 1 && t.saved.describes(wanted[0])
 	c.apply = func(ctx context.Context) error { return t.pd.SetRuleBundles(ctx, bundles) }
 	return c
+}
+
+// describes reports whether a rule is the default rule, and only repeats the section config.
+func (s *Settings) describes(r *placement.Rule) bool {
+	values := make(map[string]string)
+	for _, key := range []string{"max-replicas", "location-labels", "isolation-level"} {
+		values[key] = fmt.Sprint(s.Config["replication."+key])
+	}
+	config, err := schedule.DefaultConfig().With(values)
+	return err == nil && sameJSON(r, config.DefaultRule())
 }
 
 // checkRule returns an error if too few stores have the labels for a rule.
@@ -216,30 +228,43 @@ func (t *transfer) grants() (c change) {
 	if wanted.Mode != present.Mode {
 		c.what = append(c.what, "mode "+string(cmp.Or(wanted.Mode, "open")))
 	}
-	differs := len(c.what) > 0
-	// A key that either cluster has revoked stays revoked.
-	revoked := slices.DeleteFunc(slices.Clone(t.saved.Access.RevokedKeys), func(key string) bool {
-		return slices.Contains(present.RevokedKeys, key)
-	})
-	if len(revoked) > 0 {
-		c.what = append(c.what, form.Count(len(revoked), "revoked certificate"))
-	}
+	c.optional = len(t.saved.Access.Grants) == 0
 	switch caller, err := t.caller(); {
 	case err != nil:
 		c.refusal = err
-	case differs && t.into == "" && !wanted.IsAdmin(caller):
+	case t.into == "" && !wanted.IsAdmin(caller):
 		c.refusal = errors.Errorf("the saved grants do not give admin to %q, the certificate of this command: "+
 			"use one that has it, or restore --without grants", caller)
 	}
-	c.apply = func(ctx context.Context) error {
-		for _, key := range revoked {
-			if _, err := t.pd.RevokeKey(ctx, api.KeyRevocation{Fingerprint: key}); err != nil {
-				return err
-			}
-		}
-		return t.setGrants(ctx, present, wanted)
-	}
+	c.apply = func(ctx context.Context) error { return t.setGrants(ctx, present, wanted) }
 	return c
+}
+
+// revokeKeys revokes the keys that the backup's cluster had revoked, whatever else is restored. Both clusters
+// usually trust the same authority, so a stolen key would read the restored rows.
+func (r *restoring) revokeKeys(ctx context.Context) error {
+	saved := r.Settings.Saved
+	if saved == nil || len(saved.Access.RevokedKeys) == 0 || r.conn.Options().Files.Cert == "" {
+		return nil
+	}
+	present, err := r.pd.Access(ctx)
+	missing := slices.DeleteFunc(slices.Clone(saved.Access.RevokedKeys), func(key string) bool {
+		return slices.Contains(present.RevokedKeys, key)
+	})
+	if err != nil || len(missing) == 0 {
+		return err
+	}
+	r.Step("revoking " + form.Count(len(missing), "certificate"))
+	for _, key := range missing {
+		err := onceReported(ctx, func() error {
+			_, err := r.pd.RevokeKey(ctx, api.KeyRevocation{Fingerprint: key})
+			return err
+		})
+		if err != nil {
+			return errors.Annotatef(err, "the backup's cluster has revoked the key %s, and no row is loaded until this one has", key)
+		}
+	}
+	return r.awaitConfirmation(ctx)
 }
 
 // nameKinds returns the cluster's security.cert-name, which is empty for the default.
@@ -295,12 +320,21 @@ func (c *Cluster) setGrants(ctx context.Context, present, wanted access.Table) (
 		now, err = c.pd.SetAccessMode(ctx, access.Audit)
 	}
 	if err == nil && wanted.Mode != access.Open && wanted.Mode != now.Mode {
-		err = c.setMode(ctx, wanted.Mode)
+		err = onceReported(ctx, func() error {
+			_, err := c.pd.SetAccessMode(ctx, wanted.Mode)
+			return err
+		})
 	}
-	// Until a store has heard of the grants, everybody could read the rows that it gets.
-	if err == nil {
-		now, err = c.pd.Access(ctx)
+	if err != nil {
+		return err
 	}
+	return c.awaitConfirmation(ctx)
+}
+
+// awaitConfirmation returns when all stores know the grants and the revoked keys. Until then, others could read
+// the rows that a store gets.
+func (c *Cluster) awaitConfirmation(ctx context.Context) error {
+	now, err := c.pd.Access(ctx)
 	for began := time.Now(); err == nil && len(now.Unconfirmed) > 0; {
 		if time.Since(began) > retryTimeout {
 			return errors.Errorf("the stores %v have not confirmed the grants", now.Unconfirmed)
@@ -314,12 +348,13 @@ func (c *Cluster) setGrants(ctx context.Context, present, wanted access.Table) (
 }
 
 // reportedWithin is the time in which the stores of a new cluster report their certificates. Until then the
-// scheduler refuses to enforce grants.
+// scheduler refuses to enforce grants, and to revoke keys.
 const reportedWithin = 30 * time.Second
 
-func (c *Cluster) setMode(ctx context.Context, mode access.Mode) error {
+// onceReported repeats a request that fails, for reportedWithin.
+func onceReported(ctx context.Context, request func() error) error {
 	for began := time.Now(); ; {
-		_, err := c.pd.SetAccessMode(ctx, mode)
+		err := request()
 		if err == nil || time.Since(began) > reportedWithin || !wait.Sleep(ctx, time.Second) {
 			return err
 		}

@@ -36,6 +36,8 @@ type Options struct {
 	Progress func(rows, bytes uint64)
 	// Warn receives texts for the user. It may be nil.
 	Warn func(text string)
+	// Plaintext allows a backup without a key of a cluster that encrypts its data.
+	Plaintext bool
 	// Host replaces the name of this machine, unless it is empty.
 	Host string
 
@@ -69,8 +71,8 @@ func Write(ctx context.Context, c *Cluster, place *storage.Place, o Options) (*M
 	if o.Warn == nil {
 		o.Warn = func(string) {}
 	}
-	if !place.Encrypts() {
-		c.warnOfPlaintext(ctx, o.Warn)
+	if err := c.checkPlaintext(ctx, place, o.Plaintext); err != nil {
+		return nil, err
 	}
 	for {
 		w := &writing{Options: o, Cluster: c, place: place, run: newRun(place, runPrefix, o.Host)}
@@ -88,12 +90,18 @@ func Write(ctx context.Context, c *Cluster, place *storage.Place, o Options) (*M
 	}
 }
 
-// warnOfPlaintext warns if stores encrypt the rows that a backup without a key exposes.
-func (c *Cluster) warnOfPlaintext(ctx context.Context, warn func(string)) {
-	stores, _ := c.pd.Stores(ctx) // the backup's next request reports an error
-	if slices.ContainsFunc(stores, func(s api.Store) bool { return s.Status.Encryption.On() }) {
-		warn("the stores encrypt their data, and this backup is plaintext: --crypter.key-file encrypts it")
+// checkPlaintext returns a misuseError if a place without a key would expose rows that stores encrypt, unless
+// that is allowed.
+func (c *Cluster) checkPlaintext(ctx context.Context, place *storage.Place, allowed bool) error {
+	if allowed || place.Encrypts() {
+		return nil
 	}
+	stores, err := c.pd.Stores(ctx)
+	if slices.ContainsFunc(stores, func(s api.Store) bool { return s.Status.Encryption.On() }) {
+		return misuseError{errors.New("the stores encrypt their data, and this backup would be plaintext: encrypt it " +
+			"with --crypter.key-file, whose key `shoal ctl backup --new-key FILE` creates, or allow that with --plaintext")}
+	}
+	return err
 }
 
 func (w *writing) write(ctx context.Context) error {
@@ -367,13 +375,17 @@ func (w *writing) writeAll(ctx context.Context) error {
 	if err := w.checkIngested(reading, total); err != nil {
 		return err
 	}
+	outdated, err := w.findOutdated(ctx)
+	if err != nil {
+		return err
+	}
 	if err := w.noteRestores(ctx); err != nil { // raw keys are read as of now
 		return err
 	}
 	if err := w.saveSettings(ctx, w.place); err != nil {
 		return errors.Annotate(err, "the cluster's settings cannot be saved")
 	}
-	return w.complete(ctx, total)
+	return w.complete(ctx, total, outdated)
 }
 
 // checkIngested compares the total of a backup of changes with the cluster, if rows may have been ingested.
@@ -403,9 +415,9 @@ func (w *writing) checkIngested(ctx context.Context, total Total) error {
 
 // complete writes the manifest. One that is there already may be this run's own, whose answer was lost, or
 // that of a run which has made the same backup.
-func (w *writing) complete(ctx context.Context, total Total) error {
+func (w *writing) complete(ctx context.Context, total Total, outdated map[string][]string) error {
 	m := *w.manifest
-	m.Total, m.Ended = total, time.Now().UTC()
+	m.Total, m.Outdated, m.Ended = total, outdated, time.Now().UTC()
 	m.EmptyValues = m.EmptyValues && !slices.ContainsFunc(m.Files, func(f File) bool {
 		return f.rows.data == registration.TxnData && !f.EmptyValues
 	})

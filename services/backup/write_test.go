@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -12,15 +13,16 @@ import (
 	"github.com/shoal-kv/shoal/client/pdapi"
 )
 
-func TestPlaintextBackupOfEncryptedStoresWarns(t *testing.T) {
-	for method, warnings := range map[string]int{"plaintext": 0, "aes256-ctr": 1} {
+func TestPlaintextBackupOfEncryptedStoresIsRefused(t *testing.T) {
+	for method, refused := range map[string]bool{"plaintext": false, "aes256-ctr": true} {
 		scheduler := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = fmt.Fprintf(w, `{"count": 1, "stores": [{"status": {"encryption": {"method": %q}}}]}`, method)
 		}))
 		pd, err := pdapi.New(strings.TrimPrefix(scheduler.URL, "http://"))
 		require.NoError(t, err)
-		(&Cluster{pd: pd}).warnOfPlaintext(t.Context(), func(string) { warnings-- })
+		c, place := &Cluster{pd: pd}, placeOf(t, t.TempDir())
+		require.NoError(t, c.checkPlaintext(t.Context(), place, true))
+		require.Equal(t, refused, errors.As(c.checkPlaintext(t.Context(), place, false), new(misuseError)), method)
 		scheduler.Close()
-		require.Zero(t, warnings, method)
 	}
 }

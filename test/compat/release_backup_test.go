@@ -69,6 +69,9 @@ func (c *cluster) logUntil(bin, backup string, ts uint64) {
 func openBackup(t *testing.T, _ feature.Release, bin, dir, want string) {
 	for restore := range strings.SplitSeq(want, "\n\n") {
 		command, rows, _ := strings.Cut(restore, "\n")
+		if command == "restore" { // the description has the rows without the log
+			command += " --until backup"
+		}
 		t.Run(command, func(t *testing.T) {
 			c := process.StartCluster(t, bin, 1)
 			c.Run(append(strings.Fields("ctl "+command), filepath.Join(dir, "backup"))...)

@@ -118,7 +118,7 @@ func (r *backupReader) singleLog() {
 	require.ErrorIs(r.t, log.Wait(), context.Canceled, "which means that its exit code is 0")
 	r.next(r.to, "14:59:00")
 	r.restored(then...)
-	r.next(r.to, "latest")
+	r.next(r.to, "restore /backup/monday")
 	r.restored(r.keys(r.from)...)
 }
 

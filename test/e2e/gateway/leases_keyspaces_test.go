@@ -107,9 +107,8 @@ func testLeasesAcrossARestore(t *testing.T) {
 	rows, _ := b.scan("keys_only")
 	require.Equal(t, []string{"k0", "k1", "session"}, rows)
 
-	out, err := to.Command("ctl", "restore", dir, "--prefix", "", "--to-keyspace", "copy").CombinedOutput()
+	out, err := to.Command("ctl", "restore", dir, "--prefix", "", "--to-keyspace", "copy", "--permanent").CombinedOutput()
 	require.NoError(t, err, string(out))
-	require.Contains(t, string(out), "are permanent")
 	require.Equal(t, "0\n", to.Run("ctl", "kv", "count", "--keyspace", "copy", "--txn", "--prefix", `\xff\xffshoal/`))
 }
 

@@ -89,7 +89,7 @@ func (y *year) requireRestorable() {
 	})
 	require.NotEqual(y.t, -1, i, "no generation has the end of an event: %v", all)
 	m, target := y.moments[i], process.StartCluster(y.t, y.bin, 1)
-	target.Run("ctl", "restore", y.backup.dir, "--crypter.key-file", y.backupKey(), "--without", "grants",
+	target.Run("ctl", "restore", y.backup.dir, "--crypter.key-file", y.backupKey(), "--without", "config,placement,grants",
 		"--from-cluster", fmt.Sprint(m.cluster), "--until", fmt.Sprint(m.ts))
 	c, err := rawclient.OpenTxnIn(y.t.Context(), "bank", target.PD(), rpc.Files{}, false)
 	require.NoError(y.t, err)

@@ -97,7 +97,7 @@ func (y *year) whileDown(m *member, meanwhile func()) {
 	y.ctl("config", "set", "max-store-down-time", "30m")
 }
 
-func (y *year) backUpOnce() { y.ctl("backup", y.t.TempDir(), "--quiet") }
+func (y *year) backUpOnce() { y.ctl("backup", y.t.TempDir(), "--quiet", "--plaintext") }
 
 // silentFirstScheduler lets the first address of each command hang. That scheduler does not lead.
 func (y *year) silentFirstScheduler() {
