@@ -26,6 +26,9 @@ type Guard struct {
 func (g Guard) Handler(h http.Handler) http.Handler {
 	return g.Classes.dispatch(func(w http.ResponseWriter, r *http.Request, pattern string, class Class) {
 		caller := g.Security.HTTPCaller(r)
+		if pattern == metricsRoute && !caller.Member {
+			r = g.limitMetrics(r, caller.Name)
+		}
 		if class == Open || caller.Member {
 			h.ServeHTTP(w, r)
 			return

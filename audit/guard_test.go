@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 
@@ -118,4 +119,21 @@ func FuzzHiding(f *testing.F) {
 		require.Equal(t, whole, hiddenInPieces(text, int(piece)+1))
 		require.True(t, json.Valid(whole) || !json.Valid(text), "%s", whole)
 	})
+}
+
+func TestOnlyAMonitorGetsTheMetricsOfKeyspaces(t *testing.T) {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(prometheus.NewGauge(prometheus.GaugeOpts{Name: "up"}),
+		prometheus.NewGauge(prometheus.GaugeOpts{Name: "size", ConstLabels: prometheus.Labels{"keyspace": "bank"}}))
+	table := access.Table{Mode: access.Enforced, Grants: []access.Grant{{Certificate: "ops", Right: access.Monitor}}}
+	g := Guard{
+		Rules:  func(context.Context) (*access.Rules, error) { return table.Rules(nil), nil },
+		Denied: func(rpc.Origin, *access.DeniedError, bool) {},
+	}
+	for caller, sees := range map[string]bool{"ops": true, "shop": false} {
+		w := httptest.NewRecorder()
+		Metrics(registry).ServeHTTP(w, g.limitMetrics(httptest.NewRequest(http.MethodGet, "/metrics", nil), caller))
+		require.Contains(t, w.Body.String(), "up 0")
+		require.Equal(t, sees, strings.Contains(w.Body.String(), "bank"), caller)
+	}
 }

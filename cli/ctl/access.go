@@ -26,8 +26,8 @@ func accessCommand(opts *options) *cobra.Command {
 
 A grant gives the name in a certificate a right: to read or to write the keys of a
 keyspace; monitor, which shows the cluster's state; or admin, which allows everything.
-Grants have no effect until "audit" counts, and "enforce" refuses, what they do not
-allow.`,
+Grants have no effect on certificates until "audit" counts, and "enforce" refuses, what
+they do not allow.`,
 		Example: `  shoal ctl access grant ann admin
   shoal ctl access grant shop write --keyspace shop
   shoal ctl access audit
@@ -129,8 +129,11 @@ func (k *grantKeys) flags(cmd *cobra.Command, verb string) {
 	f.StringVar(&k.prefix, "prefix", "", verb+" the raw keys that begin with this `key`")
 }
 
-// parsedPrefix returns the prefix, or nil if the flag is not set.
+// parsedPrefix checks both flags, and returns the prefix, or nil if that flag is not set.
 func (k *grantKeys) parsedPrefix(cmd *cobra.Command) (access.Prefix, error) {
+	if cmd.Flags().Changed("keyspace") && k.keyspace == "" {
+		return nil, errEmptyKeyspace
+	}
 	if !cmd.Flags().Changed("prefix") {
 		return nil, nil
 	}
@@ -183,6 +186,7 @@ would otherwise stop the reader.`,
 func accessRevokeCommand(opts *options) *cobra.Command {
 	var keys grantKeys
 	var right string
+	var noKeyspace bool
 	cmd := &cobra.Command{
 		Use:   "revoke CERTIFICATE",
 		Short: "Remove grants of a certificate",
@@ -200,7 +204,10 @@ This command and "list" name the stores that have not confirmed it.`,
 				return err
 			}
 			r := access.Revocation{Certificate: args[0], Prefix: prefix, Right: access.Right(right)}
-			if cmd.Flags().Changed("keyspace") {
+			if cmd.Flags().Changed("right") && right == "" {
+				return errors.New("--right is empty: omit it to revoke all rights")
+			}
+			if noKeyspace || keys.keyspace != "" {
 				r.Keyspace = &keys.keyspace
 			}
 			return opts.changeAccess(cmd, func(ctx context.Context, pd *pdapi.Client) (api.Access, error) {
@@ -216,6 +223,8 @@ This command and "list" name the stores that have not confirmed it.`,
 		},
 	}
 	keys.flags(cmd, "revoke")
+	cmd.Flags().BoolVar(&noKeyspace, "no-keyspace", false, "revoke the keys that belong to no keyspace")
+	cmd.MarkFlagsMutuallyExclusive("keyspace", "no-keyspace")
 	cmd.Flags().StringVar(&right, "right", "", "revoke only the grants of this `right`")
 	return cmd
 }
@@ -229,12 +238,15 @@ func accessAuditCommand(opts *options) *cobra.Command {
 "shoal ctl access list" shows them. The command also ends "enforce".`,
 		Example: `  shoal ctl access audit`,
 		Args:    cobra.NoArgs, ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(cmd *cobra.Command, _ []string) error { return opts.setAccessMode(cmd, access.Audit) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return opts.setAccessMode(cmd, api.AccessMode{Mode: access.Audit})
+		},
 	}
 }
 
 func accessEnforceCommand(opts *options) *cobra.Command {
-	return &cobra.Command{
+	q := api.AccessMode{Mode: access.Enforced}
+	cmd := &cobra.Command{
 		Use:   "enforce",
 		Short: "Refuse the requests that no grant allows",
 		Long: `Refuse the requests that no grant allows.
@@ -242,16 +254,19 @@ func accessEnforceCommand(opts *options) *cobra.Command {
 All stores do so after their next heartbeat, within about ten seconds. The command
 needs a certificate with the right admin. It fails if a client uses the certificate
 of the stores and schedulers, because that one may do everything, or if a store or
-a scheduler would be refused. "shoal ctl access audit" ends the enforcement.`,
+a scheduler would be refused. Without --force, it also fails while "shoal ctl access list"
+shows a program that lacks a grant. "shoal ctl access audit" ends the enforcement.`,
 		Example: `  shoal ctl access enforce`,
 		Args:    cobra.NoArgs, ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(cmd *cobra.Command, _ []string) error { return opts.setAccessMode(cmd, access.Enforced) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return opts.setAccessMode(cmd, q) },
 	}
+	cmd.Flags().BoolVar(&q.Force, "force", false, "also if that locks out programs that the audit has seen")
+	return cmd
 }
 
-func (o *options) setAccessMode(cmd *cobra.Command, mode access.Mode) error {
+func (o *options) setAccessMode(cmd *cobra.Command, q api.AccessMode) error {
 	return o.changeAccess(cmd, func(ctx context.Context, pd *pdapi.Client) (api.Access, error) {
-		return pd.SetAccessMode(ctx, mode)
+		return pd.SetAccessMode(ctx, q)
 	})
 }
 

@@ -27,8 +27,8 @@ func accessTokenCommand(opts *options) *cobra.Command {
 		Short: "Create, list and revoke bearer tokens for the HTTP gateway",
 		Long: `Create, list and revoke bearer tokens for the HTTP gateway ("shoal http").
 
-A token has the grants of a name, like a certificate with that name. Only gateways
-accept tokens, and only in a cluster with TLS.`,
+A token has only the grants of its name, also while grants are not enforced. Only
+gateways accept tokens, and only in a cluster with TLS.`,
 		Example: `  shoal ctl access token create shop --expires 720h
   shoal ctl access token list
   shoal ctl access token revoke 3f9a1c07be52`,

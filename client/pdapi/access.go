@@ -27,8 +27,8 @@ func (c *Client) Revoke(ctx context.Context, r access.Revocation) (res api.Acces
 }
 
 // SetAccessMode determines what happens to requests that no grant allows.
-func (c *Client) SetAccessMode(ctx context.Context, mode access.Mode) (res api.Access, err error) {
-	return res, leading(c.doAt(ctx, http.MethodPost, api.OwnPrefix+"/access/mode", api.AccessMode{Mode: mode}, &res))
+func (c *Client) SetAccessMode(ctx context.Context, q api.AccessMode) (res api.Access, err error) {
+	return res, leading(c.doAt(ctx, http.MethodPost, api.OwnPrefix+"/access/mode", q, &res))
 }
 
 // RevokeKey revokes the public key of a certificate, or undoes that.

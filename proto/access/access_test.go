@@ -53,26 +53,26 @@ func TestKeysOfKeyspaces(t *testing.T) {
 	}{
 		{"shop", write, key(txn, 1, "a"), ""},
 		{"shop", rawWrite, key(raw, 1, "a"), ""},
-		{"shop", read, key(txn, 2, "a"), "'shop' may not read keyspace 'bank'"},
-		{"shop", write, key(txn, 2, "a"), "'shop' may not write keyspace 'bank'"},
+		{"shop", read, key(txn, 2, "a"), "'shop' may not read this keyspace"},
+		{"shop", write, key(txn, 2, "a"), "'shop' may not write this keyspace"},
 		{"shop", rawRead, key(raw, 0, "a"), "'shop' may not read keyspace 'DEFAULT'"},
-		{"shop", rawRead, key(raw, 9, "a"), "'shop' may not read keyspace 9"},
+		{"shop", rawRead, key(raw, 9, "a"), "'shop' may not read this keyspace"},
 		{"shop", Use{Write: true}, []byte("m"), "'shop' may not write keys that belong to no keyspace"},
-		{"shop", Use{Write: true}, key(txn, 2, "a"), "'shop' may not write keyspace 'bank'"}, // the key decides
+		{"shop", Use{Write: true}, key(txn, 2, "a"), "'shop' may not write keys that begin with r or x, which belong to keyspaces"}, // the key decides
 		{"shop", Use{Write: true}, []byte("report"), "'shop' may not write keys that begin with r or x, which belong to keyspaces"},
 		{"shop", rawRead, []byte("r\x00"), "'shop' may not read the keys of all keyspaces"},
 		{"audit", read, key(txn, 1, "a"), ""},
 		{"audit", write, key(txn, 1, "a"), "'audit' may not write keyspace 'shop'"},
 		{"images", rawWrite, key(raw, 1, "img/7"), ""},
 		{"images", rawWrite, key(raw, 1, "imh"), "'images' may not write keyspace 'shop' outside its prefixes"},
-		{"images", rawRead, key(raw, 2, "img/7"), "'images' may not read keyspace 'bank'"},
+		{"images", rawRead, key(raw, 2, "img/7"), "'images' may not read this keyspace"},
 		{"images", write, key(txn, 1, "img/7"), "'images' may not write keyspace 'shop'"},
 		{"tidb", Use{Write: true}, []byte("t7"), ""},
-		{"tidb", Use{Write: true}, key(txn, 1, "a"), "'tidb' may not write keyspace 'shop'"},
-		{"gone", rawRead, key(raw, 1, "a"), "'gone' may not read keyspace 'shop'"},
+		{"tidb", Use{Write: true}, key(txn, 1, "a"), "'tidb' may not write keys that begin with r or x, which belong to keyspaces"},
+		{"gone", rawRead, key(raw, 1, "a"), "'gone' may not read this keyspace"},
 		{"root", rawWrite, key(raw, 2, "a"), ""},
-		{"nobody", rawRead, key(raw, 1, "a"), "'nobody' may not read keyspace 'shop'"},
-		{"guest", rawRead, key(raw, 1, "a"), "'guest' may not read keyspace 'shop'"},
+		{"nobody", rawRead, key(raw, 1, "a"), "'nobody' may not read this keyspace"},
+		{"guest", rawRead, key(raw, 1, "a"), "'guest' may not read this keyspace"},
 	} {
 		requireDenied(t, rules.Of(tc.who).CheckKey(tc.use, tc.key), tc.denied, tc)
 		end := append(tc.key[:len(tc.key):len(tc.key)], 0)

@@ -2,6 +2,7 @@ package access
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -109,13 +110,16 @@ type DeniedError struct {
 	Certificate string
 	// May is what the caller may not do.
 	May string
+	// told replaces May in the text for the caller, unless it is empty. Keys have only the IDs of keyspaces, so
+	// a caller could otherwise learn all names by trying the IDs.
+	told string
 }
 
 func (e *DeniedError) Error() string {
 	if e.Certificate == "" {
-		return "permission denied: a certificate without a common name may not " + e.May
+		return "permission denied: a certificate without a common name may not " + cmp.Or(e.told, e.May)
 	}
-	return fmt.Sprintf("permission denied: certificate '%s' may not %s", e.Certificate, e.May)
+	return fmt.Sprintf("permission denied: certificate '%s' may not %s", e.Certificate, cmp.Or(e.told, e.May))
 }
 
 // ErrorCode implements errcode.Coder.
@@ -139,7 +143,7 @@ func (r *Rights) CheckWriter(u Use, key []byte) error {
 	if key != nil {
 		return r.CheckKey(u, key)
 	}
-	return &DeniedError{r.name, "write any keys"}
+	return &DeniedError{Certificate: r.name, May: "write any keys"}
 }
 
 // CheckAdmin returns an error unless the caller may do everything. what is the request.
@@ -147,7 +151,7 @@ func (r *Rights) CheckAdmin(what string) error {
 	if r.admin {
 		return nil
 	}
-	return &DeniedError{r.name, what + ", which needs the right admin"}
+	return &DeniedError{Certificate: r.name, May: what + ", which needs the right admin"}
 }
 
 // CheckMonitor returns an error unless the caller may see the state of the cluster. what is the request.
@@ -155,7 +159,7 @@ func (r *Rights) CheckMonitor(what string) error {
 	if r.admin || r.monitor {
 		return nil
 	}
-	return &DeniedError{r.name, what + ", which needs the right monitor or admin"}
+	return &DeniedError{Certificate: r.name, May: what + ", which needs the right monitor or admin"}
 }
 
 // Opens reports whether the caller has a grant for keys of a keyspace.
@@ -194,14 +198,20 @@ func (r *Rights) check(u Use, in space, within func(prefix []byte) bool) error {
 			return nil
 		}
 	}
-	may := string(u.right()) + " " + r.rules.describe(in)
-	if !u.V2 && in > space(keyspace.Default) && r.rules.keyspaces[uint32(in)] == "" { // a plain key like "report"
-		may = string(u.right()) + " keys that begin with r or x, which belong to keyspaces"
+	right, name := string(u.right())+" ", r.rules.keyspaces[uint32(in)]
+	denied := &DeniedError{Certificate: r.name, May: right + r.rules.describe(in)}
+	if in > space(keyspace.Default) && (name == "" || !r.monitor && !r.Opens(name)) {
+		if denied.told = right + "this keyspace"; !u.V2 { // a plain key like "report"
+			denied.told = right + "keys that begin with r or x, which belong to keyspaces"
+		}
+		if name == "" && !u.V2 {
+			denied.May = denied.told
+		}
 	}
 	if u.Raw && len(r.prefixes[in]) > 0 {
-		may += " outside its prefixes"
+		denied.May += " outside its prefixes"
 	}
-	return &DeniedError{r.name, may}
+	return denied
 }
 
 // stored returns a prefix of users' keys in the form in which clients send keys.
@@ -269,4 +279,9 @@ func (r *Rules) describe(in space) string {
 		return "keyspace '" + name + "'"
 	}
 	return fmt.Sprintf("keyspace %d", uint32(in))
+}
+
+// HasGrant reports whether a name has any grant.
+func (t Table) HasGrant(certificate string) bool {
+	return slices.ContainsFunc(t.Grants, func(g Grant) bool { return g.Certificate == certificate })
 }

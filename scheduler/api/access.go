@@ -71,4 +71,6 @@ type Check struct {
 // AccessMode is a request to change the mode.
 type AccessMode struct {
 	Mode access.Mode `json:"mode"`
+	// Force enforces grants although that locks out programs which have been running.
+	Force bool `json:"force,omitempty"`
 }

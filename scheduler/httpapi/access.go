@@ -104,7 +104,14 @@ func (a *API) httpAccessMode(t *term, r *http.Request, q api.AccessMode) (any, e
 	}
 	admin := a.cfg.Security.HTTPCaller(r).Name
 	err := t.change(http.StatusConflict, func(m *machine.Term, at machine.Now) (*machine.Save, error) {
-		return m.SetAccessMode(q.Mode, admin, group, at)
+		save, err := m.SetAccessMode(q.Mode, admin, group, at)
+		if err == nil && q.Mode == access.Enforced && !q.Force {
+			err = m.CheckNoLockout(access.Merge(a.cfg.Refusals(), a.gateways.Recent(at.Wall)), at)
+		}
+		if err != nil {
+			return nil, err
+		}
+		return save, nil
 	})
 	if err != nil {
 		return nil, err

@@ -132,6 +132,9 @@ type API struct {
 	cfg       Config
 	scheduler Scheduler
 	redirects *http.Transport
+	// gateways has what the running gateways would be refused without the right admin. It is filled also before
+	// the audit, which may be too short to see their next request.
+	gateways access.Refusals
 }
 
 // New returns the API of a scheduler.

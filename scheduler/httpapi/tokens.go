@@ -6,6 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/machine"
 )
@@ -20,8 +21,11 @@ func (a *API) tokenRoutes() []route {
 	}
 }
 
-func (a *API) httpGateway(t *term, _ *http.Request) (any, error) {
+func (a *API) httpGateway(t *term, r *http.Request) (any, error) {
 	at, security := t.Now(), a.cfg.Security
+	if caller := security.HTTPCaller(r); !caller.Member {
+		a.gateways.Note(&access.DeniedError{Certificate: caller.Name, May: "act as a gateway, which needs the right admin"}, false, at.Wall)
+	}
 	res := api.Gateway{
 		Timestamp: at.Timestamp, AllowedNames: security.Files().AllowedNames, Members: security.MemberNames(),
 		NameKinds: security.NameKinds(), Since: make(map[string]uint64),

@@ -83,6 +83,30 @@ func (t *Term) SetAccessMode(mode access.Mode, admin string, group Schedulers, a
 	return t.changeAccess(t.access.In(mode))
 }
 
+// fixedAfter is the time without a refusal after which a name's new grant counts as the missing one.
+const fixedAfter = time.Minute
+
+// CheckNoLockout returns an error if enforced grants would refuse a program that the audit has seen. own are
+// the leader's refusals. A refusal is only a text, so no grant can be compared with it: a name that has grants
+// counts while it is still being refused.
+func (t *Term) CheckNoLockout(own []access.Refusal, at Now) error {
+	if t.access.Mode == access.Enforced {
+		return nil
+	}
+	all := [][]access.Refusal{own}
+	for _, s := range t.Cluster.Stores() {
+		all = append(all, s.Self.Refusals)
+	}
+	for _, r := range access.Merge(all...) {
+		fixed := t.access.HasGrant(r.Certificate) && at.Wall.Sub(time.Unix(r.Last, 0)) >= fixedAfter
+		if !fixed && !r.AsMember && !t.access.IsAdmin(r.Certificate) {
+			return errors.Errorf("certificate '%s' would be locked out, because it may not %s: give the missing grants, "+
+				"which `shoal ctl access list` shows, and wait a minute; or lock it out with --force", r.Certificate, r.May)
+		}
+	}
+	return nil
+}
+
 // asMemberFor is how long a client that uses the certificate of the cluster's members prevents enforcement.
 const asMemberFor = time.Minute
 

@@ -95,6 +95,24 @@ func TestGrantsAreEnforced(t *testing.T) {
 	require.Equal(t, access.Enforced, d.load(t, now()).ClusterLevel().Access.Mode)
 }
 
+func TestEnforcementLocksOutNoRunningProgram(t *testing.T) {
+	d, m := unused(t)
+	at := now()
+	check := func(secondsAgo int64) error {
+		return m.CheckNoLockout([]access.Refusal{{Certificate: "app", May: "write", Last: at.Wall.Unix() - secondsAgo}}, at)
+	}
+	grant := func(right access.Right) {
+		s, err := m.Grant(access.Grant{Certificate: "app", Right: right})
+		d.save(t, s, err)
+	}
+	require.ErrorContains(t, check(1800), "'app' would be locked out")
+	grant(access.Read)
+	require.NoError(t, check(61))
+	require.Error(t, check(5), "the grant may not be the missing one")
+	grant(access.Admin)
+	require.NoError(t, check(5))
+}
+
 // A store is listed until it has confirmed the present grants.
 func TestStoresConfirmGrants(t *testing.T) {
 	d, m := unused(t)

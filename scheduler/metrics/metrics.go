@@ -11,8 +11,9 @@ import (
 
 	"github.com/pingcap/errors"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 	dto "github.com/prometheus/client_model/go"
+
+	"github.com/shoal-kv/shoal/audit"
 )
 
 // Metrics are the scheduler's metrics.
@@ -63,7 +64,7 @@ func (m *Metrics) Unregister(r *prometheus.Registry) {
 
 // Handler serves the metrics of the scheduler and of its embedded etcd.
 func (m *Metrics) Handler(r *prometheus.Registry) http.Handler {
-	return promhttp.HandlerFor(prometheus.Gatherers{r, prometheus.GathererFunc(etcdMetrics)}, promhttp.HandlerOpts{})
+	return audit.Metrics(prometheus.Gatherers{r, prometheus.GathererFunc(etcdMetrics)})
 }
 
 // etcdMetrics returns etcd's metrics from the default registry, without the other contents of that registry.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/keyspacepb"
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
@@ -164,15 +165,18 @@ func writeRefusal(w http.ResponseWriter, code int, err error) {
 	_ = json.NewEncoder(w).Encode(status.Convert(err).Message()) // the client may have disconnected
 }
 
-// checkKeyspace returns an error unless the client may open a keyspace.
-func (s *Server) checkKeyspace(ctx context.Context, name string) error {
+// checkKeyspace returns an error unless the client may open a keyspace, which is nil if it does not exist.
+func (s *Server) checkKeyspace(ctx context.Context, k *keyspacepb.KeyspaceMeta, asked string) error {
 	c := s.security.CallerOf(ctx)
 	if c.Member {
 		return nil
 	}
 	t, err := s.table(ctx)
-	if err != nil || t.Mode == access.Open || t.Opens(c.Name, name) {
+	switch {
+	case err != nil || t.Mode == access.Open || k != nil && t.Opens(c.Name, k.Name):
 		return err
+	case k == nil && (t.Mode != access.Enforced || t.Rules(nil).Of(c.Name).CheckMonitor("") == nil):
+		return nil // the caller may list the keyspaces
 	}
-	return s.judge(ctx, t, &access.DeniedError{Certificate: c.Name, May: "open keyspace '" + name + "'"})
+	return s.judge(ctx, t, &access.DeniedError{Certificate: c.Name, May: "open keyspace " + asked})
 }

@@ -20,7 +20,9 @@ type health struct {
 }
 
 // Health implements view.Leader.
-func (t *term) Health() api.Health { return t.health.Look(t, t.health.asked()) }
+func (t *term) Health() api.Health {
+	return t.health.Look(t, t.health.asked(), t.refusals.Recent(time.Now())...)
+}
 
 func (h *health) asked() []api.MemberHealth {
 	h.mu.Lock()

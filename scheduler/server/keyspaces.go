@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -80,15 +81,16 @@ func (s *keyspaces) find(h *pdpb.RequestHeader, match func(*keyspacepb.KeyspaceM
 	return &keyspacepb.LoadKeyspaceResponse{Header: t.failed(pdpb.ErrorType_ENTRY_NOT_FOUND, message)}, nil
 }
 
-// open is find for a client that may need a grant.
-func (s *keyspaces) open(ctx context.Context, h *pdpb.RequestHeader, match func(*keyspacepb.KeyspaceMeta) bool) (
-	*keyspacepb.LoadKeyspaceResponse, error,
-) {
+// open is find for a client that may need a grant. asked is the keyspace as the request names it. A client
+// without the grant learns neither whether the keyspace exists, nor its name.
+func (s *keyspaces) open(ctx context.Context, h *pdpb.RequestHeader, asked string,
+	match func(*keyspacepb.KeyspaceMeta) bool,
+) (*keyspacepb.LoadKeyspaceResponse, error) {
 	found, err := s.find(h, match)
-	if err != nil || found.Keyspace == nil {
+	if err != nil {
 		return found, err
 	}
-	if err := s.checkKeyspace(ctx, found.Keyspace.Name); err != nil {
+	if err := s.checkKeyspace(ctx, found.Keyspace, asked); err != nil {
 		found.Header.Error = &pdpb.Error{Type: pdpb.ErrorType_UNKNOWN, Message: err.Error()}
 		found.Keyspace = nil
 	}
@@ -111,14 +113,16 @@ func (s *keyspaces) openTo(ctx context.Context, list []*keyspacepb.KeyspaceMeta)
 func (s *keyspaces) LoadKeyspace(ctx context.Context, req *keyspacepb.LoadKeyspaceRequest) (
 	*keyspacepb.LoadKeyspaceResponse, error,
 ) {
-	return s.open(ctx, req.GetHeader(), func(k *keyspacepb.KeyspaceMeta) bool { return k.Name == req.GetName() })
+	return s.open(ctx, req.GetHeader(), fmt.Sprintf("'%.100s'", req.GetName()),
+		func(k *keyspacepb.KeyspaceMeta) bool { return k.Name == req.GetName() })
 }
 
 // LoadKeyspaceByID returns the keyspace with an ID.
 func (s *keyspaces) LoadKeyspaceByID(ctx context.Context, req *keyspacepb.LoadKeyspaceByIDRequest) (
 	*keyspacepb.LoadKeyspaceResponse, error,
 ) {
-	return s.open(ctx, req.GetHeader(), func(k *keyspacepb.KeyspaceMeta) bool { return k.Id == req.GetId() })
+	return s.open(ctx, req.GetHeader(), fmt.Sprint(req.GetId()),
+		func(k *keyspacepb.KeyspaceMeta) bool { return k.Id == req.GetId() })
 }
 
 // UpdateKeyspaceState enables or disables a keyspace, or begins to delete it.

@@ -9,6 +9,7 @@ import (
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/machine"
@@ -25,6 +26,7 @@ type term struct {
 	clocks     Clocks
 	security   rpc.Security
 	metrics    *metrics.Metrics
+	refusals   *access.Refusals
 	leadership *meta.Leadership
 	store      *meta.Store
 
@@ -49,7 +51,7 @@ func newTerm(ctx context.Context, s *Server, leadership *meta.Leadership) (*term
 	t := &term{
 		clusterID: s.ClusterID(), log: s.log, clocks: s.cfg.Clocks, security: s.security, metrics: s.metrics,
 		leadership: leadership, store: leadership.Store(),
-		streams: newStreams(),
+		streams: newStreams(), refusals: &s.refusals,
 	}
 	t.sequencer = sequencer{t: t, waited: t.metrics.Waits("picture")}
 	t.timestamps.desk = sequencer{
@@ -93,11 +95,11 @@ func (t *term) load(ctx context.Context, recovered bool, cfg machine.Config) err
 			return err
 		}
 	}
+	at := t.now()
+	m, save := l.Term(at)
 	for _, err := range l.Outdated {
 		t.log.Info("something saved is outdated", zap.Error(err))
 	}
-	at := t.now()
-	m, save := l.Term(at)
 	switch ahead := m.Timestamps.Ahead(at.Wall); {
 	case ahead <= 2*cfg.TimestampWindow:
 	case (recovered || cfg.Forced) && ahead < recoverySkip:
@@ -112,8 +114,8 @@ func (t *term) load(ctx context.Context, recovered bool, cfg machine.Config) err
 		return errors.Annotate(err, "begin the term")
 	}
 	if saved := m.Schedule.Config().MaxReplicas; saved != cfg.Replicas {
-		t.log.Info("replication.max-replicas of the configuration has no effect, because the cluster's own settings were saved: change it "+
-			"with `shoal ctl config set max-replicas`", zap.Int("configured", cfg.Replicas), zap.Int("saved", saved))
+		t.log.Info("replication.max-replicas of the configuration has no effect, because it was set for the cluster: "+
+			"change it with `shoal ctl config set max-replicas`", zap.Int("configured", cfg.Replicas), zap.Int("saved", saved))
 	}
 	m.Cluster.ShareRoutes(&t.routes)
 	t.machine, t.timestamps.machine = m, m.Timestamps

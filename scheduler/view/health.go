@@ -13,6 +13,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/machine"
@@ -36,22 +37,23 @@ type Health struct {
 	until time.Time
 }
 
-// Look returns the state of the cluster. members are the schedulers, as far as they were asked.
-func (h *Health) Look(l Leader, members []api.MemberHealth) api.Health {
+// Look returns the state of the cluster. members are the schedulers, as far as they were asked, and refused
+// the requests that the leader has refused.
+func (h *Health) Look(l Leader, members []api.MemberHealth, refused ...access.Refusal) api.Health {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	began := l.Now().Now
 	if began.Before(h.until) {
 		return h.last
 	}
-	h.last = Examine(l, members)
+	h.last = Examine(l, members, refused...)
 	done := l.Now().Now
 	h.until = done.Add(max(healthFor, healthShare*done.Sub(began)))
 	return h.last
 }
 
 // Examine determines the state of the cluster. Times in the findings are wall times.
-func Examine(l Leader, members []api.MemberHealth) api.Health {
+func Examine(l Leader, members []api.MemberHealth, refusals ...access.Refusal) api.Health {
 	v, at := View{l}, l.Now()
 	e := &examination{Health: api.Health{Now: at.Wall.UTC(), Findings: []api.Finding{}}}
 	refused := e.refusedStores(v)
@@ -90,6 +92,7 @@ func Examine(l Leader, members []api.MemberHealth) api.Health {
 	e.restores(v)
 	e.leases(v)
 	e.keyspaces(v)
+	e.lockedOut(v, refusals)
 	e.settings(v)
 	e.conclude(at)
 	return e.Health

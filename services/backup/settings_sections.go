@@ -317,11 +317,11 @@ func (c *Cluster) setGrants(ctx context.Context, present, wanted access.Table) (
 		}
 	}
 	if err == nil && wanted.Mode != access.Open && now.Mode == access.Open { // the scheduler enforces only after an audit
-		now, err = c.pd.SetAccessMode(ctx, access.Audit)
+		now, err = c.pd.SetAccessMode(ctx, api.AccessMode{Mode: access.Audit})
 	}
 	if err == nil && wanted.Mode != access.Open && wanted.Mode != now.Mode {
 		err = onceReported(ctx, func() error {
-			_, err := c.pd.SetAccessMode(ctx, wanted.Mode)
+			_, err := c.pd.SetAccessMode(ctx, api.AccessMode{Mode: wanted.Mode, Force: true}) // the rows need their protection
 			return err
 		})
 	}

@@ -52,13 +52,25 @@ type need struct {
 	scans []keyrange.Range
 }
 
-// check returns an *access.DeniedError unless the grants of a name allow the accesses. It applies the rules
-// of package access, as a store does for a TiKV client.
-func (s *state) check(name string, in space, n need) error {
-	if s.rules == nil || slices.Contains(s.Members, name) {
+// rights returns what the caller may do, or nil if nothing is checked.
+func (c *call) rights() *access.Rights {
+	rules := c.state.rules
+	if c.name != "" && c.r.Header["Authorization"] != nil {
+		rules = c.state.tokenRules
+	}
+	if rules == nil || slices.Contains(c.state.Members, c.name) {
 		return nil
 	}
-	rights := s.rules.Of(name)
+	return rules.Of(c.name)
+}
+
+// check returns an *access.DeniedError unless the caller's grants allow the accesses. It applies the rules
+// of package access, as a store does for a TiKV client.
+func (c *call) check(in space, n need) error {
+	rights := c.rights()
+	if rights == nil {
+		return nil
+	}
 	if n.admin {
 		return rights.CheckAdmin("hold gc back")
 	}
@@ -95,8 +107,7 @@ func (c *call) authorize(n need) (space, error) {
 	if err != nil {
 		// A caller without a grant is refused in the words that an existing keyspace would cause. The log omits
 		// the keyspace's name, because callers could invent any number of names.
-		if s.rules != nil && s.rules.Enforced && !slices.Contains(s.Members, c.name) &&
-			!s.Cluster.Access.Opens(c.name, c.keyspace) {
+		if rights := c.rights(); rights != nil && rights.Enforced() && !rights.Opens(c.keyspace) {
 			_ = c.judge(&access.DeniedError{Certificate: c.name, May: "open this keyspace"})
 			right := access.Read
 			if n.write {
@@ -112,16 +123,17 @@ func (c *call) authorize(n need) (space, error) {
 				"in this cluster, keys that begin with r or x belong to keyspaces: use /v1/keyspaces/NAME/txn")
 		}
 	}
-	return in, c.judge(s.check(c.name, in, n))
+	return in, c.judge(c.check(in, n))
 }
 
-// judge logs and counts a request that no grant allows. It returns an error only if grants are enforced.
+// judge logs and counts a request that no grant allows. It returns an error only if grants are enforced for the
+// caller.
 func (c *call) judge(err error) error {
 	denied, ok := stderrors.AsType[*access.DeniedError](err)
 	if !ok {
 		return err
 	}
-	enforced := c.state.rules.Enforced
+	enforced := c.rights().Enforced()
 	if c.gateway.refusals.Note(denied, false, time.Now()) {
 		c.gateway.log.Warn("no grant allows a request", zap.String("name", denied.Certificate),
 			zap.String("may not", denied.May), zap.Bool("refused", enforced))

@@ -35,6 +35,8 @@ type state struct {
 	other  *client.OtherClusterError
 	rules  *access.Rules        // nil if nothing is checked
 	tokens map[string]api.Token // by hash
+	// tokenRules are always enforced: a token exists to give a program less than a certificate of the cluster.
+	tokenRules *access.Rules
 	// revoked are the fingerprints of the revoked keys.
 	revoked []string
 	// read is when the last successful reading began; zero before the first. tried is when the last attempt
@@ -101,9 +103,12 @@ func (s *states) read(ctx context.Context) {
 
 func newState(told api.Gateway, read time.Time) *state {
 	s := &state{Gateway: told, rules: told.Cluster.AccessRules(), tokens: make(map[string]api.Token), read: read}
+	enforced := access.Table{Mode: access.Enforced}
 	if table := told.Cluster.Access; table != nil {
-		s.revoked = table.RevokedKeys
+		s.revoked, enforced.Grants = table.RevokedKeys, table.Grants
 	}
+	told.Cluster.Access = &enforced
+	s.tokenRules = told.Cluster.AccessRules()
 	for _, t := range told.Tokens {
 		s.tokens[t.Hash] = t
 	}

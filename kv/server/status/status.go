@@ -16,7 +16,6 @@ import (
 	"strconv"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/audit"
@@ -114,7 +113,7 @@ func Handler(o Options) *audit.Mux {
 		mux.HandleFunc("POST /config", func(w http.ResponseWriter, r *http.Request) { changeConfig(w, r, o.Change) })
 	}
 	if o.Metrics != nil {
-		mux.Handle("GET /metrics", promhttp.HandlerFor(o.Metrics, promhttp.HandlerOpts{}))
+		mux.Handle("GET /metrics", audit.Metrics(o.Metrics))
 	}
 	if o.Region != nil {
 		mux.HandleFunc("GET /region/{id}",

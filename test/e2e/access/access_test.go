@@ -135,11 +135,14 @@ func TestGrants(t *testing.T) {
 	out, err := c.asShop("access", "enforce")
 	require.Error(t, err, out)
 	require.Contains(t, out, "'shop' has no grant for admin")
-	c.Run("ctl", "access", "enforce")
+	refusal, err := c.Command("ctl", "access", "enforce").CombinedOutput()
+	require.Error(t, err)
+	require.Contains(t, string(refusal), "'shop' would be locked out")
+	c.Run("ctl", "access", "enforce", "--force")
 	const denied = "permission denied: certificate 'shop' may not "
 	require.Eventually(t, func() bool {
 		_, err := bank.Get(ctx, []byte("a"))
-		return err != nil && strings.Contains(err.Error(), denied+"read keyspace 'bank'")
+		return err != nil && strings.Contains(err.Error(), denied+"read this keyspace")
 	}, testTimeout, 100*time.Millisecond, "stores enforce the grants after their next heartbeats")
 
 	c.testOwn(ctx, own, ownTxn)
@@ -158,7 +161,7 @@ func TestGrants(t *testing.T) {
 	c.Run("ctl", "access", "revoke", "shop")
 	require.Eventually(t, func() bool {
 		err := own.Put(ctx, []byte("a"), []byte("v"))
-		return err != nil && strings.Contains(err.Error(), denied+"write keyspace 'shop'")
+		return err != nil && strings.Contains(err.Error(), denied+"write this keyspace")
 	}, testTimeout, 100*time.Millisecond, "revoked grants end, also on open streams")
 }
 
@@ -207,7 +210,7 @@ func (c *cluster) testScatter(ctx context.Context, txn *txnkv.Client) {
 	shown := c.Run("ctl", "region", "--at", "a", "--keyspace", "bank", "--txn=false", "-o", "json")
 	require.NoError(c.t, json.Unmarshal([]byte(shown), &foreign))
 	_, err = txn.GetPDClient().ScatterRegions(ctx, []uint64{foreign.ID})
-	require.ErrorContains(c.t, err, "certificate 'shop' may not write keyspace 'bank'")
+	require.ErrorContains(c.t, err, "certificate 'shop' may not write this keyspace")
 }
 
 // testForeign requires that each request for another keyspace fails at once, with the reason.
@@ -267,7 +270,7 @@ func (c *cluster) testRequests(ctx context.Context) {
 			Context: region, StartVersion: 1,
 		})
 		require.NoError(c.t, err)
-		require.Contains(c.t, resolved.String(), "permission denied: certificate 'shop' may not read keyspace 'bank'", through)
+		require.Contains(c.t, resolved.String(), "permission denied: certificate 'shop' may not read keys that begin with r or x", through)
 		raft, err := tikvpb.NewTikvClient(conn).BatchRaft(ctx)
 		require.NoError(c.t, err)
 		require.ErrorContains(c.t, raft.RecvMsg(new(tikvpb.BatchRaftMessage)), "belongs to none")
@@ -279,6 +282,8 @@ func (c *cluster) testRequests(ctx context.Context) {
 func (c *cluster) testScheduler(ctx context.Context) {
 	_, err := c.raw("bank")
 	require.ErrorContains(c.t, err, "certificate 'shop' may not open keyspace 'bank'")
+	_, err = c.raw("none")
+	require.ErrorContains(c.t, err, "certificate 'shop' may not open keyspace 'none'")
 	for _, command := range []string{"config set max-replicas 3", "access grant shop admin"} {
 		out, err := c.asShop(strings.Fields(command)...)
 		require.Error(c.t, err, out)

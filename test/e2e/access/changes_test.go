@@ -115,6 +115,6 @@ func TestGrantsForChangesAndBulkLoads(t *testing.T) {
 	require.Contains(t, out, "needs the right admin", "it holds back gc")
 
 	c.Run("ctl", "access", "revoke", "shop")
-	require.Contains(t, refusal(ctx, t, raw), denied+"read keyspace 'shop'")
-	require.Contains(t, refusal(ctx, t, txn), denied+"read keyspace 'shop'")
+	require.Contains(t, refusal(ctx, t, raw), denied+"read this keyspace")
+	require.Contains(t, refusal(ctx, t, txn), denied+"read this keyspace")
 }

@@ -93,11 +93,28 @@ func startSecured(t *testing.T) *secured {
 	return s
 }
 
+func TestEnforcementDoesNotSilentlyLockOutAGateway(t *testing.T) {
+	t.Parallel()
+	s := startSecured(t)
+	s.Run("ctl", "access", "revoke", "gateway")
+	s.Run("ctl", "access", "audit")
+	out, err := s.Command("ctl", "access", "enforce").CombinedOutput()
+	require.Error(t, err)
+	require.Contains(t, string(out), "'gateway' would be locked out")
+	s.Run("ctl", "access", "enforce", "--force")
+	require.Eventually(t, func() bool {
+		out, _ := s.Command("ctl", "health").Output() // its exit code does not matter
+		return strings.Contains(string(out), "gateway with certificate 'gateway' is refused")
+	}, time.Minute, 200*time.Millisecond)
+}
+
 func TestAccess(t *testing.T) {
 	t.Parallel()
 	s := startSecured(t)
 	const shop = "/v1/keyspaces/shop/txn"
 	stranger := s.as(s.issue("stranger"), "").below(shop)
+	early := s.as(rpc.Files{}, s.token("reader")).below(shop)
+	early.is(early.do("PUT", "/keys/k", "v"), 403, "denied") // a token has only its grants from the start
 	s.Run("ctl", "access", "audit")
 	s.reread()
 	stranger.put("k", "served and counted")
