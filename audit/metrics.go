@@ -44,10 +44,11 @@ func (g Guard) limitMetrics(r *http.Request, caller string) *http.Request {
 func Metrics(all prometheus.Gatherer) http.Handler {
 	isName := func(l *dto.LabelPair) bool { return l.GetName() == "keyspace" || l.GetName() == "destination" }
 	hasName := func(m *dto.Metric) bool { return slices.ContainsFunc(m.Label, isName) }
+	isNamed := func(f *dto.MetricFamily) bool { return slices.ContainsFunc(f.Metric, hasName) }
 	whole := promhttp.HandlerFor(all, promhttp.HandlerOpts{})
 	limited := promhttp.HandlerFor(prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
 		families, err := all.Gather()
-		return slices.DeleteFunc(families, func(f *dto.MetricFamily) bool { return slices.ContainsFunc(f.Metric, hasName) }), err
+		return slices.DeleteFunc(families, isNamed), err
 	}), promhttp.HandlerOpts{})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Context().Value(withoutNames{}) != nil {

@@ -86,7 +86,8 @@ func (o *options) showAccess(cmd *cobra.Command, a api.Access) error {
 	return o.print(cmd.OutOrStdout(), a, func(t table.Writer) {
 		head(t, "certificate", "may not", "times>", "last")
 		for _, r := range a.Refused {
-			t.AppendRow(table.Row{form.Printable(r.Certificate), form.Printable(r.May), r.Count, form.Time(time.Unix(r.Last, 0))})
+			last := form.Time(time.Unix(r.Last, 0))
+			t.AppendRow(table.Row{form.Printable(r.Certificate), form.Printable(r.May), r.Count, last})
 		}
 	})
 }

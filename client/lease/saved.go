@@ -13,9 +13,6 @@ import (
 // versions. So a restore must delete the bindings that such puts have outdated, or their keys would expire.
 // A backup finds them while the cluster has the versions (Outdated), and a log has the versions (Saved).
 
-// Bindings returns the range that has one row for each binding.
-func Bindings() keyrange.Range { return keyrange.Prefix(bindingKey("")) }
-
 // Outdated examines the first bindings of a part of Bindings at a timestamp. It returns the names of those
 // whose key has the bound value from a later write, and the start of the next part, or nil.
 func Outdated(ctx context.Context, s Store, ts uint64, part keyrange.Range) (names []string, next []byte, _ error) {
@@ -73,7 +70,8 @@ func (s Saved) Add(row Row, prefix []byte) {
 	}
 	name, ok := parseName(nameIn(row.Key))
 	if b := parseBinding(row); b != nil && bytes.HasPrefix(b.key, prefix) {
-		s[name] = savedBinding{bindingValue: b.bindingValue, version: row.Version, apart: row.Version > 0 && mayBeRestored(row)}
+		apart := row.Version > 0 && mayBeRestored(row)
+		s[name] = savedBinding{bindingValue: b.bindingValue, version: row.Version, apart: apart}
 	} else if ok {
 		delete(s, name)
 	}

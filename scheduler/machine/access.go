@@ -87,8 +87,8 @@ func (t *Term) SetAccessMode(mode access.Mode, admin string, group Schedulers, a
 const fixedAfter = time.Minute
 
 // CheckNoLockout returns an error if enforced grants would refuse a program that the audit has seen. own are
-// the leader's refusals. A refusal is only a text, so no grant can be compared with it: a name that has grants
-// counts while it is still being refused.
+// the leader's refusals. A refusal is only a text, so no grant can be compared with it: a name that has
+// grants counts while it is still being refused.
 func (t *Term) CheckNoLockout(own []access.Refusal, at Now) error {
 	if t.access.Mode == access.Enforced {
 		return nil

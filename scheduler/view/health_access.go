@@ -26,7 +26,8 @@ var services = []struct {
 	{audit.SeeNamedMetrics, "certificate '%s' gets the metrics without those of keyspaces and backups", access.Monitor},
 }
 
-// lockedOut adds findings about services and tokens that lack their grants. refused are the leader's refusals.
+// lockedOut adds findings about services and tokens that lack their grants. refused are the leader's
+// refusals.
 func (e *examination) lockedOut(v View, refused []access.Refusal) {
 	var table access.Table
 	var tokens []api.Token

@@ -15,8 +15,8 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
-// A key of a transaction expires if a row of package lease binds its version. A backup has these bindings like
-// all other rows, but no versions. client/lease/saved.go explains what that needs.
+// A key of a transaction expires if a row of package lease binds its version. A backup has these bindings
+// like all other rows, but no versions. client/lease/saved.go explains what that needs.
 
 // transactionSpaces returns the spaces of the backup that have transactions.
 func (m *Manifest) transactionSpaces() (all []space) {

@@ -14,8 +14,8 @@ import (
 // Stores delete a keyspace as a range, which their feeds report as a gap. The headers of chunks record the
 // deletion itself, and a restore of a later moment omits the keyspace, so that gap hides nothing.
 //
-// The gap still counts for earlier moments. Consider a log that was stopped for an hour, in which the keyspace
-// was written and then deleted: the log lacks these writes.
+// The gap still counts for earlier moments. Consider a log that was stopped for an hour, in which the
+// keyspace was written and then deleted: the log lacks these writes.
 
 // deletion records that some keyspaces were deleted at or before a timestamp.
 type deletion struct {

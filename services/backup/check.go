@@ -64,9 +64,9 @@ func (m *Manifest) Check(ctx context.Context, progress func(rows, bytes uint64))
 	return ctx.Err() // some files may not have been read
 }
 
-// CheckChanges reads the whole log of a backup, if it has one, and returns the latest moment. A gap is an error
-// in the newest log, because that moment cannot be restored. The warnings are about gaps in other logs, and
-// about bad chunks or records that no restore needs.
+// CheckChanges reads the whole log of a backup, if it has one, and returns the latest moment. A gap is an
+// error in the newest log, because that moment cannot be restored. The warnings are about gaps in other logs,
+// and about bad chunks or records that no restore needs.
 func (m *Manifest) CheckChanges(ctx context.Context, newest bool) (end uint64, warnings []string, err error) {
 	if !m.HasLog() {
 		return m.Moment(), nil, nil

@@ -269,7 +269,8 @@ func (f *following) flush(ctx context.Context) error {
 	f.watcher.Ack(f.next.resolved)
 	if f.pending.End = f.next.resolved; f.next.hasGaps {
 		f.pending.Gap = f.log.Gap(Latest, Selection{})
-		if f.pending.Gap == nil && slices.ContainsFunc(appendGaps(nil, f.rows), func(g watch.Gap) bool { return !isDoubt(&g) }) {
+		reported := slices.ContainsFunc(appendGaps(nil, f.rows), func(g watch.Gap) bool { return !isDoubt(&g) })
+		if reported && f.pending.Gap == nil {
 			f.Warn("that gap is the deletion of a keyspace, which a restore repeats: no action is needed")
 		}
 	}

@@ -166,8 +166,8 @@ func (c *Changes) bySpace(ctx context.Context, until uint64, take func(keyspace 
 	})
 }
 
-// replay writes the changes up to Until, if any, to the cluster, which has the rows of the backups. It returns
-// their number.
+// replay writes the changes up to Until, if any, to the cluster, which has the rows of the backups. It
+// returns their number.
 func (r *restoring) replay(ctx context.Context) (changes uint64, err error) {
 	replaying := r.mark()
 	replaying.until = r.Until

@@ -52,8 +52,8 @@ type Restored struct {
 	Changes uint64
 	// Keyspace is the name of the only keyspace that got rows, or empty.
 	Keyspace string
-	// Expired counts the keys that were left out because their TTL has ended, and Leased those that were left out
-	// because they had a lease.
+	// Expired counts the keys that were left out because their TTL has ended, and Leased those that were left
+	// out because they had a lease.
 	Expired, Leased uint64
 	// Deleted are the keyspaces of the backup that were left out, because the log has their deletion.
 	Deleted []string
@@ -86,7 +86,8 @@ type restoring struct {
 // Restore loads a result of OpenChain into an empty cluster or keyspace.
 func Restore(ctx context.Context, c *Cluster, chain []*Manifest, o RestoreOptions) (done Restored, err error) {
 	r := &restoring{RestoreOptions: o, Cluster: c, chain: chain, expires: math.MaxInt64}
-	if err := inOrder(ctx, r.chooseKeyspace, r.checkCluster, r.checkSettings, r.findLogs, r.endOthers, r.prepare); err != nil {
+	err = inOrder(ctx, r.chooseKeyspace, r.checkCluster, r.checkSettings, r.findLogs, r.endOthers, r.prepare)
+	if err != nil {
 		return done, err
 	}
 	if err := r.rewind(ctx); err != nil {
@@ -349,8 +350,8 @@ func (r *restoring) sum(ctx context.Context, spans []keyrange.Range,
 // store's clock decides whether a key has expired.
 const clockSlack = 60
 
-// unexpired returns the source of the rows whose deadline has not passed, with the TTL that remains until then.
-// It records when the first one ends.
+// unexpired returns the source of the rows whose deadline has not passed, with the TTL that remains until
+// then. It records when the first one ends.
 func (r *restoring) unexpired(rows *source) func() (Row, error) {
 	return func() (Row, error) {
 		for {

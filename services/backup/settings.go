@@ -204,7 +204,8 @@ type transfer struct {
 type change struct {
 	// what names the differences for the user; there are none if it is empty.
 	what []string
-	// optional is set if a restore without the change drops nothing that an administrator has set in the section.
+	// optional is set if a restore without the change drops nothing that an administrator has set in the
+	// section.
 	optional bool
 	// refusal is the reason why the change must not be made, or nil.
 	refusal error
@@ -255,9 +256,9 @@ func (r *restoring) checkSettings(ctx context.Context) error {
 	return o.checkSections(t)
 }
 
-// checkSections returns an error if a chosen section cannot be applied. For a whole cluster, the user must also
-// decide about each section that differs: to drop it may leave three replicas in one zone in place of five in
-// three zones, and to apply it may undo what was set for this cluster.
+// checkSections returns an error if a chosen section cannot be applied. For a whole cluster, the user must
+// also decide about each section that differs: to drop it may leave three replicas in one zone in place of
+// five in three zones, and to apply it may undo what was set for this cluster.
 func (o *SettingsOptions) checkSections(t *transfer) error {
 	var undecided, differences []string
 	for _, s := range sections {

@@ -331,8 +331,8 @@ func (c *Cluster) setGrants(ctx context.Context, present, wanted access.Table) (
 	return c.awaitConfirmation(ctx)
 }
 
-// awaitConfirmation returns when all stores know the grants and the revoked keys. Until then, others could read
-// the rows that a store gets.
+// awaitConfirmation returns when all stores know the grants and the revoked keys. Until then, others could
+// read the rows that a store gets.
 func (c *Cluster) awaitConfirmation(ctx context.Context) error {
 	now, err := c.pd.Access(ctx)
 	for began := time.Now(); err == nil && len(now.Unconfirmed) > 0; {

@@ -126,8 +126,8 @@ func (c *call) authorize(n need) (space, error) {
 	return in, c.judge(c.check(in, n))
 }
 
-// judge logs and counts a request that no grant allows. It returns an error only if grants are enforced for the
-// caller.
+// judge logs and counts a request that no grant allows. It returns an error only if grants are enforced for
+// the caller.
 func (c *call) judge(err error) error {
 	denied, ok := stderrors.AsType[*access.DeniedError](err)
 	if !ok {

@@ -80,7 +80,8 @@ type Rule struct {
 // separates nothing.
 var usualLabels = []string{"zone", "rack", "host"}
 
-// Locations returns the labels in which the stores of the rule's peers should differ, the most important first.
+// Locations returns the labels in which the stores of the rule's peers should differ, the most important
+// first.
 func (r *Rule) Locations() []string {
 	if len(r.LocationLabels) == 0 {
 		return usualLabels
