@@ -130,11 +130,8 @@ func (k *grantKeys) flags(cmd *cobra.Command, verb string) {
 	f.StringVar(&k.prefix, "prefix", "", verb+" the raw keys that begin with this `key`")
 }
 
-// parsedPrefix checks both flags, and returns the prefix, or nil if that flag is not set.
+// parsedPrefix returns the prefix, or nil if the flag is not set.
 func (k *grantKeys) parsedPrefix(cmd *cobra.Command) (access.Prefix, error) {
-	if cmd.Flags().Changed("keyspace") && k.keyspace == "" {
-		return nil, errEmptyKeyspace
-	}
 	if !cmd.Flags().Changed("prefix") {
 		return nil, nil
 	}
@@ -205,9 +202,6 @@ This command and "list" name the stores that have not confirmed it.`,
 				return err
 			}
 			r := access.Revocation{Certificate: args[0], Prefix: prefix, Right: access.Right(right)}
-			if cmd.Flags().Changed("right") && right == "" {
-				return errors.New("--right is empty: omit it to revoke all rights")
-			}
 			if noKeyspace || keys.keyspace != "" {
 				r.Keyspace = &keys.keyspace
 			}

@@ -119,10 +119,6 @@ func backupCommand(opts *options) *cobra.Command {
 // checkFlags returns an error for flags that do not fit together.
 func (b *backups) checkFlags(given func(flag string) bool) error {
 	switch {
-	case given("keyspace") && b.keyspace == "":
-		return errEmptyKeyspace
-	case given("since") && b.since == "":
-		return errors.New("--since is empty: it must name an earlier backup")
 	case b.rate > 0 && b.rate < leastRate:
 		return errors.Errorf("--ratelimit is %s in a second; it must be at least %s, or 0 for no limit", &b.rate,
 			config.Size(leastRate))

@@ -122,7 +122,7 @@ func TestAdviceAboutGenerations(t *testing.T) {
 	restored(fail(t, "backup.json is missing", "restore", place).until())
 	restored(succeed(t, "restore", older))
 	fail(t, "the backups of a schedule", "restore", place, "--until", "backup")
-	fail(t, `--until is ""`, "restore", older, "--until", "")
+	fail(t, "--until is empty", "restore", older, "--until", "")
 
 	interruptReplay(t, pd, older, end)
 	restored(fail(t, "has replayed changes", "restore", older, "--until", "backup").until())

@@ -28,7 +28,7 @@ func (p *placeFlags) open(cmd *cobra.Command, name string) (_ *storage.Place, er
 	case p.keyFile != "":
 		o.Keys, err = storage.ReadKeys(p.keyFile)
 	case cmd.Flags().Changed(keyFileFlag): // an unset variable of a script must not turn encryption off
-		err = errors.New("it is empty, and must name a file")
+		return nil, errors.Errorf("--%s %s", keyFileFlag, unsetVariable)
 	}
 	if err != nil {
 		return nil, errors.Annotate(err, "--"+keyFileFlag)
@@ -58,9 +58,6 @@ func saveMemory() (end func()) {
 }
 
 func (b *backups) writeKey(cmd *cobra.Command) error {
-	if b.newKey == "" {
-		return errors.New("--new-key is empty: it must name a file")
-	}
 	if err := storage.NewKey(b.newKey); err != nil {
 		return err
 	}

@@ -14,7 +14,8 @@ import (
 // empty flags and arguments, except for those below.
 var (
 	// mayBeEmptyFlags are the open ends of a range, the files that switch TLS on, and a restore's target.
-	mayBeEmptyFlags = []string{"start", "end", "cacert", "cert", "key", "to-prefix"}
+	// A backup refuses an empty key file itself, because its service reports that to the scheduler.
+	mayBeEmptyFlags = []string{"start", "end", "cacert", "cert", "key", "to-prefix", keyFileFlag}
 	// mayBeEmptyArgs are names in the commands' usage lines.
 	mayBeEmptyArgs = []string{"START", "END", "VALUE", "OLD", "NEW", "COMMAND"}
 )

@@ -17,8 +17,6 @@ import (
 	"github.com/shoal-kv/shoal/services/backup/storage"
 )
 
-var errEmptyKeyspace = errors.New("--keyspace is empty: it must be the name of a keyspace, such as DEFAULT")
-
 // restores holds the flags of `ctl restore`.
 type restores struct {
 	*options
@@ -124,10 +122,6 @@ func (r *restores) checkFlags(given func(flag string) bool) (err error) {
 		}
 	}
 	switch {
-	case given("keyspace") && r.keyspace == "":
-		return errEmptyKeyspace
-	case given("to-keyspace") && r.toKeyspace == "":
-		return errors.New("--to-keyspace is empty: it must be the name of a keyspace")
 	case !given("prefix") && (given("to-prefix") || given("to-keyspace") || r.permanent):
 		return errors.New(`--to-prefix, --to-keyspace and --permanent are for --prefix; --prefix "" selects all keys`)
 	case !given("prefix"):

@@ -316,7 +316,8 @@ func (f *following) readKeyspaces(ctx context.Context) error {
 	}
 	f.header.Keyspaces, f.header.Deleted, f.header.Listed = all, cluster.Deleted(), now
 	known := len(f.log.deleted)
-	if f.log.deleted.learn(&f.header); len(f.log.deleted) > known {
+	f.log.deleted.learn(&f.header)
+	if len(f.log.deleted) > known {
 		f.next.hasGaps, f.wanted = true, max(f.wanted, now)
 	}
 	return nil

@@ -25,7 +25,6 @@ import (
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
-	"github.com/shoal-kv/shoal/scheduler/schedule"
 	"github.com/shoal-kv/shoal/scheduler/schedule/placement"
 )
 
@@ -113,12 +112,13 @@ func (t *transfer) placement() (c change) {
 
 // describes reports whether a rule is the default rule, and only repeats the section config.
 func (s *Settings) describes(r *placement.Rule) bool {
-	values := make(map[string]string)
-	for _, key := range []string{"max-replicas", "location-labels", "isolation-level"} {
-		values[key] = fmt.Sprint(s.Config["replication."+key])
-	}
-	config, err := schedule.DefaultConfig().With(values)
-	return err == nil && sameJSON(r, config.DefaultRule())
+	replicas, _ := s.Config["replication.max-replicas"].(float64)
+	labels, _ := s.Config["replication.location-labels"].(string)
+	level, _ := s.Config["replication.isolation-level"].(string)
+	return sameJSON(r, &placement.Rule{
+		GroupID: placement.DefaultGroup, ID: placement.DefaultID, Role: placement.Voter, Count: int(replicas),
+		LocationLabels: strings.FieldsFunc(labels, func(c rune) bool { return c == ',' }), IsolationLevel: level,
+	})
 }
 
 // checkRule returns an error if too few stores have the labels for a rule.
