@@ -238,7 +238,7 @@ func (f *front) issue() {
 			continue
 		}
 		f.start(g)
-		if g.Step() == request.Read && !needsSlices(g) {
+		if g.Step() == request.Read && !needsSlices(g) && f.s.c.answers.delay(diskReads) == 0 {
 			readers, targets = append(readers, g), append(targets, g.Target)
 		} else {
 			f.carryOut(g)
@@ -247,7 +247,7 @@ func (f *front) issue() {
 	snaps, end := f.storage.ReadNow(targets)
 	for i, g := range readers {
 		if snaps[i] != nil {
-			f.read(g, snaps[i], nil)
+			f.execute(g, snaps[i], nil)
 		} else {
 			f.carryOut(g)
 		}
@@ -371,7 +371,7 @@ func (f *front) read(g *request.Group, snap storage.Snapshot, err error) {
 		f.readInSlices(g, snap)
 		return
 	}
-	f.execute(g, snap, err)
+	f.after(f.s.c.answers.delay(diskReads), func() { f.execute(g, snap, err) })
 }
 
 func (f *front) execute(g *request.Group, snap storage.Snapshot, err error) {
@@ -398,8 +398,10 @@ func (f *front) write(g *request.Group) {
 			f.s.c.violate("store %d ends a write twice (S12)", f.s.id)
 		}
 		ended = true
-		f.part(f.executor.GroupWritten(g, err))
-		f.carryOut(g)
+		f.after(f.s.c.answers.delay(writeOutcomes), func() {
+			f.part(f.executor.GroupWritten(g, err))
+			f.carryOut(g)
+		})
 	}
 	isBatch := len(g.Writers()) > len(g.Tasks)
 	if isBatch {

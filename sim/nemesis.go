@@ -89,6 +89,7 @@ func nemeses() []nemesis {
 		upgradeNemeses(),
 		rotNemeses(),
 		lateNemeses(),
+		answerNemeses(),
 	)
 }
 

@@ -115,6 +115,7 @@ type Cluster struct {
 	clients []*client
 	faults  faults
 	rot     rot
+	answers lateAnswers
 	// spaces are the sets of keys that the clients use.
 	spaces []*keySpace
 	// tenant is nil in most runs.
@@ -144,6 +145,7 @@ func New(cfg Config, sink func(world.Entry)) *Cluster {
 		result: Result{Seed: cfg.Seed},
 	}
 	c.net, c.spaces = c.w.NewNetwork(), cfg.keySpaces()
+	c.answers = lateAnswers{rng: c.w.Rand("late answers"), longest: make(map[string]time.Duration)}
 	c.checker = check.New(func(what string) { c.violate("%s", what) })
 	c.history = history.New(func() time.Duration { return time.Duration(c.w.Now()) })
 	c.result.Counts.Faults = make(map[string]int)

@@ -13,12 +13,14 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"github.com/shoal-kv/shoal/kv/config"
+	"github.com/shoal-kv/shoal/kv/node"
 	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/schedule"
 )
 
-// localCluster runs in the test's process. It has no slow links and no previous release.
+// localCluster runs in the test's process. It has no slow links, no late answers of servers and
+// no previous release.
 type localCluster struct {
 	*local.Cluster
 	t      testing.TB
@@ -35,6 +37,9 @@ func StartLocal(t testing.TB, s Shape, logs string) Cluster {
 	c := &localCluster{t: t, owner: logs, stores: s.Stores, files: s.Certificate(t)}
 	o := local.Options{Stores: s.Stores, Dir: t.TempDir(), InMemory: true, HTTP: "127.0.0.1:0", Config: config.Default()}
 	require.NoError(t, o.Config.Decode(s.StoreConfig()))
+	if s.LateDisks != 0 {
+		o.InMemory, o.NodeOptions = false, []node.Option{node.WithLogFS(lateDisk{longest: s.LateDisks.Duration()})}
+	}
 	security := &o.Config.Security
 	security.CAPath, security.CertPath, security.KeyPath = c.files.CA, c.files.Cert, c.files.Key
 	o.Scheduler.Security, o.Scheduler.Schedule = c.files, schedule.DefaultConfig()

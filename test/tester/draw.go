@@ -74,10 +74,12 @@ var features = []swarmFeature{
 	{"gc", .2},
 	{"ahead", .3},
 	{"delay", .2},
+	{"late", .4},
 	{"previous", .12},
 	{"settings", .2},
 	{"tls", .1},
 	{"small-regions", .15},
+	{"many-regions", .04},
 	{"memory-locks", .5},
 	{"faults", 2. / 3},
 }
@@ -90,12 +92,6 @@ var (
 		"stop", "isolate", "kill", "pause", "cut", "lose-answers", "kill-scheduler", "pause-scheduler", "kill-gateway",
 	}
 )
-
-// beyondPrevious are the features that the previous release lacks, or that would find its known faults. A
-// plan with that release also has one writer: a store of 0.6.0 can stop when a writer leaves a queue.
-var beyondPrevious = []string{
-	"error", "panic", "cancel", "deadline", "lease", "wrong", "ahead", "limits", "rate", "empty",
-}
 
 // Features returns the names that Draw can omit.
 func Features() (names []string) {
@@ -127,6 +123,10 @@ type generator struct {
 	client string
 }
 
+// idleRegions is the number of regions that the feature many-regions adds. Stores with so many regions tick
+// and renew their leases in other ways.
+const idleRegions = 1100
+
 // Draw returns the plan of a seed, which uses none of the named features.
 func Draw(seed uint64, without ...string) Plan {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), on: map[string]bool{}}
@@ -137,11 +137,8 @@ func Draw(seed uint64, without ...string) Plan {
 		}
 		g.on[f.name] = g.chance(f.chance) && !slices.Contains(without, f.name)
 	}
-	if g.on["previous"] {
-		g.on["one-writer"] = true
-		for _, name := range beyondPrevious {
-			g.on[name] = false
-		}
+	if g.on["previous"] { // a store of 0.7.0 can lose an update if two writers wait for a late timestamp
+		g.on["one-writer"], g.on["late"] = true, false
 	}
 	g.on["empty"] = g.on["empty"] && !g.on[tikvClient] // client-go takes an empty value for an absent key
 	g.on["bulk"] = g.on["bulk"] && !g.on["rate"]       // the debts would last for minutes
@@ -155,6 +152,9 @@ func Draw(seed uint64, without ...string) Plan {
 		for range g.scale(1, 6) {
 			p.Splits = append(p.Splits, g.boundary())
 		}
+	}
+	for i := range either(g.on["many-regions"], idleRegions, 0) {
+		p.Splits = append(p.Splits, Key(fmt.Sprintf("i/%06d", i)))
 	}
 	clients := g.enabled(goClient, httpClient)
 	if len(clients) == 0 {
@@ -233,6 +233,10 @@ func (g *generator) shape() Shape {
 	if g.on["delay"] {
 		s.Delay = g.micros(200, 10*millisecond)
 	}
+	if g.on["late"] && !g.on["huge"] { // a large answer would be late in each of its parts
+		late := pick(g, &s.LateScheduler, &s.LateScheduler, &s.LateStores, &s.LateDisks)
+		*late = g.micros(5*millisecond, either(late == &s.LateStores, 20*millisecond, 100*millisecond))
+	}
 	return s
 }
 
@@ -286,6 +290,9 @@ func (g *generator) events(s Shape, duration Micros) (events []Event) {
 		for range g.scale(1, 4) {
 			kinds = append(kinds, pick(g, pick(g, moves...), pick(g, outages...)))
 		}
+	}
+	if g.on["faults"] && g.on["late"] { // a late answer then meets a region that has changed
+		kinds = append(kinds, "transfer", "transfer", "transfer", "split")
 	}
 	if g.on["limits"] && s.Requests == 0 {
 		kinds = append(kinds, pick(g, limits...))

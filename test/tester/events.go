@@ -35,8 +35,8 @@ func (r *run) prepare() bool {
 		return err
 	}) && step("split", func() error {
 		var err error
-		for _, key := range r.plan.Splits {
-			err = cmp.Or(r.split(r.ctx, key), err)
+		for some := range slices.Chunk(distinct(r.plan.Splits), 100) {
+			err = cmp.Or(r.split(r.ctx, some...), err)
 		}
 		return err
 	}) && step("reach its gateway", r.reachGateway) && step("record commits", r.startFeed) &&
@@ -155,34 +155,6 @@ func (r *run) startNeighbours() error {
 	return r.startRawNeighbour(all)
 }
 
-// startRawNeighbour uses the raw keys of the programs' own keyspace. It also sends raw requests outside of
-// all keyspaces, which the cluster must refuse.
-func (r *run) startRawNeighbour(all []Key) error {
-	d, err := openHTTP(r.access)
-	if err != nil {
-		return err
-	}
-	d.base = r.access.HTTP + "/v1/keyspaces/" + either(r.plan.isLimited(), "before", tenant) + "/raw"
-	outside, err := rawclient.Raw(r.ctx, r.admin, "")
-	if err != nil {
-		return err
-	}
-	r.helpers.Go(func() {
-		defer d.close()
-		defer outside.Close()
-		for i := 0; r.ctx.Err() == nil && !r.feed.isComplete(); i++ {
-			key, value := all[i%len(all)], fill("raw", 1<<(i%5*4))
-			_, _ = d.set(r.ctx, &Call{}, write{Write: Write{Key: key}, data: value})
-			_, _ = d.get(r.ctx, key)
-			if i == 0 && outside.Put(r.ctx, []byte(key), value) == nil {
-				r.fail(failure("result", "a cluster with keyspaces has accepted a raw put outside of them"))
-			}
-			wait.Sleep(r.ctx, 200*time.Millisecond)
-		}
-	})
-	return nil
-}
-
 // isLimited reports whether the programs' keyspace gets a rate or a quota.
 func (p *Plan) isLimited() bool { return p.has(limits...) || p.Cluster.Requests != 0 }
 
@@ -240,8 +212,12 @@ func (r *run) limit(what string, amount uint64) {
 	})
 }
 
-func (r *run) split(ctx context.Context, key Key) error {
-	_, err := r.txn.SplitRegions(ctx, [][]byte{[]byte(key)}, false, nil)
+func (r *run) split(ctx context.Context, at ...Key) error {
+	boundaries := make([][]byte, len(at))
+	for i, key := range at {
+		boundaries[i] = []byte(key)
+	}
+	_, err := r.txn.SplitRegions(ctx, boundaries, false, nil)
 	return err
 }
 

@@ -41,6 +41,11 @@ type Shape struct {
 	// Delay slows each link, and with Previous one store runs the previous release. Both need processes.
 	Delay    Micros `json:"delay,omitempty"`
 	Previous bool   `json:"previous,omitempty"`
+	// LateScheduler and LateStores are the longest delays of these servers' answers, and need processes too.
+	// LateDisks is that of a sync of the raft log, and needs a cluster in the test's process.
+	LateScheduler Micros `json:"late_scheduler,omitempty"`
+	LateStores    Micros `json:"late_stores,omitempty"`
+	LateDisks     Micros `json:"late_disks,omitempty"`
 	// Proxy puts nginx between the gateway and the clients in sdk/.
 	Proxy bool `json:"proxy,omitempty"`
 }

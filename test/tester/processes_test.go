@@ -62,6 +62,8 @@ func processes(bin string) Starter {
 			c.Cluster = setup.Start(t, bin)
 		}
 		c.tap.Delay(s.Delay.Duration())
+		c.tap.DelayAnswers(process.SchedulerPorts, s.LateScheduler.Duration())
+		c.tap.DelayAnswers(process.StorePorts, s.LateStores.Duration())
 		var err error
 		c.security, err = rpc.NewSecurity(files, zap.NewNop())
 		require.NoError(t, err)

@@ -15,6 +15,6 @@ import (
 func TestSeedsWithRaceDetector(t *testing.T) {
 	campaign{
 		start: processes(process.Binary(t)), first: 1001, last: math.MaxUint64, duration: 30 * time.Second,
-		never: []string{"huge", "previous"}, slowness: 4,
+		never: []string{"huge", "previous", "many-regions"}, slowness: 4,
 	}.run(t)
 }

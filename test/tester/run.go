@@ -55,6 +55,7 @@ type run struct {
 	txn      *txnkv.Client
 	keyspace []byte // the prefix of the programs' keys
 	feed     recorder
+	raw      *rawNeighbour // nil without neighbours
 	// helpers are the goroutines that end with ctx.
 	helpers sync.WaitGroup
 
@@ -90,6 +91,7 @@ func Run(t testing.TB, start Starter, p Plan, dir string, timeout time.Duration)
 	r.fail(checkResults(&p, records)...)
 	if finished && r.feed.isComplete() {
 		r.fail(checkHistory(records, commits)...)
+		r.fail(r.raw.check()...)
 	}
 	result := Result{Failures: r.fail(), Kinds: map[Kind]int{}, Commits: len(commits)}
 	r.mu.Lock()

@@ -24,7 +24,7 @@ func TestSeedsInSDKs(t *testing.T) {
 	require.FileExists(t, "../../sdk/typescript/dist/test/tester.js", "run sdk/check.sh first")
 	campaign{
 		start: withProxy(processes(process.Binary(t))), adapt: translate, first: 1, last: math.MaxUint64,
-		duration: time.Minute, without: []string{"huge", "bank", "rate", "previous"}, never: []string{httpClient},
+		duration: time.Minute, without: []string{"huge", "bank", "rate", "previous", "many-regions"}, never: []string{httpClient},
 		slowness: 2,
 	}.run(t)
 }

@@ -147,6 +147,6 @@ func (c campaign) runPlan(t *testing.T, name string, p Plan) (result Result, dir
 func TestSeedsInProcess(t *testing.T) {
 	campaign{
 		start: StartLocal, first: 1, last: 20, duration: 4 * time.Second,
-		without: []string{"huge", "faults", "limits", "ttl", "close", "kill-program", "bank"},
+		without: []string{"huge", "faults", "limits", "ttl", "close", "kill-program", "bank", "many-regions"},
 	}.run(t)
 }

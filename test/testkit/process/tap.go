@@ -3,6 +3,7 @@ package process
 import (
 	"bytes"
 	"maps"
+	"math/rand/v2"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -25,6 +26,8 @@ type Tap struct {
 	blocked string
 	// losses counts the calls of LoseAnswers by kind of ports.
 	losses map[string]int
+	// late has the longest delay of answers by kind of ports.
+	late map[string]time.Duration
 	// delay is the pause before each write.
 	delay atomic.Int64
 }
@@ -47,7 +50,7 @@ type Traffic struct {
 func NewTap(t testing.TB, text string) *Tap {
 	return &Tap{
 		t: t, text: []byte(text), passed: make(map[string]Traffic), open: make(map[net.Conn]string),
-		losses: make(map[string]int),
+		losses: make(map[string]int), late: make(map[string]time.Duration),
 	}
 }
 
@@ -110,6 +113,37 @@ func (w *Tap) LoseAnswers(ports string) {
 // Delay makes each link slow: a proxy pauses before it passes on what it has read, which is at most 32 KiB.
 func (w *Tap) Delay(d time.Duration) { w.delay.Store(int64(d)) }
 
+// DelayAnswers makes the answers from a kind of ports late, by up to a duration. At any time that concerns
+// about half of the connections. So other clients overtake an answer, which Delay does not achieve.
+func (w *Tap) DelayAnswers(ports string, longest time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.late[ports] = longest
+}
+
+// lateness is the state of one connection for DelayAnswers.
+type lateness struct {
+	isLate bool
+	until  time.Time
+}
+
+// pause waits before the next part of the connection's answers.
+func (l *lateness) pause(longest time.Duration) {
+	const period = 300 * time.Millisecond
+	if now := time.Now(); now.After(l.until) {
+		l.isLate, l.until = rand.IntN(2) == 0, now.Add(period)
+	}
+	if l.isLate && longest > 0 {
+		time.Sleep(rand.N(longest))
+	}
+}
+
+func (w *Tap) lateAt(ports string) time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.late[ports]
+}
+
 func (w *Tap) lossesAt(ports string) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -135,12 +169,19 @@ func (w *Tap) pass(from net.Conn, ports, address string) {
 	}()
 	var back sync.WaitGroup
 	losses := w.lossesAt(ports)
-	back.Go(func() { w.copy(from, to, ports, func() bool { return w.lossesAt(ports) > losses }) })
+	back.Go(func() {
+		var late lateness
+		w.copy(from, to, ports, func() bool {
+			late.pause(w.lateAt(ports))
+			return w.lossesAt(ports) > losses
+		})
+	})
 	w.copy(to, from, ports, func() bool { return false })
 	back.Wait()
 }
 
-// copy copies data in one direction, until some data is lost. When it ends, so does the other direction.
+// copy copies data in one direction, until some data is lost. When it ends, so does the other direction. It
+// calls lost before each write.
 func (w *Tap) copy(to, from net.Conn, ports string, lost func() bool) {
 	defer to.Close()
 	defer from.Close()
