@@ -4,22 +4,17 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	stderrors "errors"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	tikverr "github.com/tikv/client-go/v2/error"
-	"github.com/tikv/client-go/v2/kv"
 	"github.com/tikv/client-go/v2/tikv"
 	"github.com/tikv/client-go/v2/tikvrpc"
 	"github.com/tikv/client-go/v2/txnkv"
 	"github.com/tikv/client-go/v2/txnkv/transaction"
-	"github.com/tikv/client-go/v2/txnkv/txnsnapshot"
-	"golang.org/x/sync/errgroup"
 
+	"github.com/shoal-kv/shoal/spool/internal/machine"
 	"github.com/shoal-kv/shoal/spool/queue"
 )
 
@@ -29,10 +24,9 @@ type cluster interface {
 	timestamp(ctx context.Context) (uint64, error)
 	// region returns the region that has a key.
 	region(ctx context.Context, key []byte) (uint64, error)
-	// newest returns, for each key, the commit timestamp of the newest put or delete; 0 if there is none. It may
-	// omit records up to since or the safe point, and those after at. Nothing can be committed at or before at
-	// afterwards.
-	newest(ctx context.Context, since, at uint64, keys [][]byte) ([]uint64, error)
+	// newest returns, for each key, the fields Newest and Deleted of its evidence as of at. Nothing can be
+	// committed at or before at afterwards.
+	newest(ctx context.Context, at uint64, keys [][]byte) ([]machine.Evidence, error)
 	// safePoint returns the timestamp below which the stores serve no reads, because gc may delete records.
 	safePoint(ctx context.Context) (uint64, error)
 	// commit writes rows, which are sorted by their keys, in a transaction that begins at start. The first key
@@ -93,73 +87,6 @@ func (c client) commit(ctx context.Context, start uint64, rows []queue.Pair) (ui
 		return 0, classify(err)
 	}
 	return info.CommitTS, errors.Annotate(unread, "the client does not say when it has committed")
-}
-
-func (c client) newest(ctx context.Context, since, at uint64, keys [][]byte) ([]uint64, error) {
-	found, err := c.GetSnapshot(at).BatchGet(ctx, keys, kv.WithReturnCommitTS())
-	if err != nil {
-		return nil, classify(err)
-	}
-	absent := slices.DeleteFunc(slices.Clone(keys), func(key []byte) bool { return found[string(key)].CommitTS > 0 })
-	deleted, err := c.deletions(ctx, min(since, at), absent)
-	if err != nil {
-		return nil, classify(err)
-	}
-	commits := make([]uint64, len(keys))
-	for i, key := range keys {
-		commits[i] = c.reached.original(max(found[string(key)].CommitTS, deleted[string(key)]))
-	}
-	return commits, nil
-}
-
-// requests is the number of requests about single keys that one batch has under way.
-const requests = 128
-
-// errLocked means that another transaction may be about to change a key.
-var errLocked = errors.NewNoStackError("another transaction has locked a key of these rows")
-
-// deletions returns the commit timestamps of the changes after since, for keys without a value.
-//
-// A get does not show when a key was deleted, and requesting the records of each key costs a round trip for
-// each. But a read with the isolation RCCheckTS fails with a conflict if a key has changed after the read's
-// timestamp. So one batch get proves the usual case, in which no key has.
-func (c client) deletions(ctx context.Context, since uint64, keys [][]byte) (map[string]uint64, error) {
-	if len(keys) == 0 {
-		return nil, nil
-	}
-	safe, err := c.safePoint(ctx)
-	if err != nil {
-		return nil, err
-	}
-	changed := func(ctx context.Context, keys ...[]byte) error {
-		snapshot := c.GetSnapshot(max(since, safe))
-		snapshot.SetIsolationLevel(txnsnapshot.RCCheckTS)
-		_, err := snapshot.BatchGet(ctx, keys)
-		return err
-	}
-	if err := changed(ctx, keys...); !conflicting(err) {
-		return nil, err
-	}
-	var mu sync.Mutex
-	commits := make(map[string]uint64)
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(requests)
-	for _, key := range keys { // a conflict names only the first key that has changed
-		group.Go(func() error {
-			var conflict *tikverr.ErrWriteConflict
-			if err := changed(ctx, key); !stderrors.As(err, &conflict) {
-				return err
-			}
-			if conflict.ConflictCommitTs == 0 {
-				return errLocked
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			commits[string(key)] = conflict.ConflictCommitTs
-			return nil
-		})
-	}
-	return commits, group.Wait()
 }
 
 // safePoint does not use PD's client, whose only way to read a safe point needs the right admin.

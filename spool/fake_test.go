@@ -24,6 +24,7 @@ type fakeStores struct {
 	commits    map[uint64]uint64        // by start; 0 means rolled back
 	down       map[uint64]bool          // regions
 	collected  uint64                   // the safe point
+	deleted    uint64                   // the newest deletion that gc has removed
 	loseAnswer int                      // percentage of commits that end without an answer
 	refuse     func([]queue.Pair) error // may reject a commit
 }
@@ -96,15 +97,18 @@ func (f *fakeClient) region(_ context.Context, key []byte) (uint64, error) {
 	return uint64(key[0]), nil
 }
 
-func (f *fakeClient) newest(_ context.Context, _, at uint64, keys [][]byte) ([]uint64, error) {
+func (f *fakeClient) newest(_ context.Context, at uint64, keys [][]byte) ([]machine.Evidence, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	found := make([]uint64, len(keys))
+	found := make([]machine.Evidence, len(keys))
 	for i, key := range keys {
 		for _, v := range f.versions[string(key)] {
 			if v.commit <= at {
-				found[i] = v.commit
+				found[i].Newest = v.commit
 			}
+		}
+		if found[i].Newest == 0 {
+			found[i].Deleted = f.deleted
 		}
 	}
 	return found, f.serves(keys...)

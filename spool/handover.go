@@ -310,25 +310,25 @@ func (h *handover) write(ctx context.Context, c cluster) error {
 
 // judge moves the rows that must not be written to the file of losers.
 func (h *handover) judge(ctx context.Context, c cluster, start uint64) error {
-	keys, since := make([][]byte, len(h.rows)), start
+	keys := make([][]byte, len(h.rows))
 	for i, r := range h.rows {
-		keys[i], since = r.Key, min(since, r.Accepted)
+		keys[i] = r.Key
 	}
-	newest, err := c.newest(ctx, since, start, keys)
+	evidence, err := c.newest(ctx, start, keys)
 	if err != nil {
 		return err
 	}
 	var safe uint64
 	if h.opts.LoseOlder {
-		// After the records were read: they were complete above this timestamp.
 		if safe, err = c.safePoint(ctx); err != nil {
 			return err
 		}
 	}
 	var losers []queue.Loser
 	for i, r := range h.rows {
-		e := machine.Evidence{Newest: newest[i], Own: h.queue.Own(newest[i]), SafePoint: safe}
-		switch v := machine.Judge(r.Accepted, e, !h.opts.LoseOlder); v {
+		e := evidence[i]
+		e.Own, e.Deleted = h.queue.Own(e.Newest), max(e.Deleted, safe)
+		switch v := machine.Judge(r.Accepted, e); v {
 		case machine.Write:
 		case machine.Newer:
 			losers = append(losers, queue.Loser{Row: r, Reason: string(v), Newer: e.Newest})

@@ -42,8 +42,8 @@ type Options struct {
 	RetryConcurrency int
 	// WriteTimeout is how long a write waits for its commit.
 	WriteTimeout time.Duration
-	// LoseOlder makes losers of the rows that were accepted before gc's safe point, because a later deletion of
-	// their keys would not be seen. By default they are written.
+	// LoseOlder makes losers of all rows that were accepted before gc's safe point. By default such a row is
+	// written, unless gc may have removed a later deletion of its key.
 	LoseOlder bool
 	// WriteOlder is true in the result of Defaults. Clearing it there has the effect of LoseOlder.
 	//

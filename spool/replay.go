@@ -19,6 +19,8 @@ type Loser struct {
 	Reason string
 	// Accepted is when the spool accepted the row.
 	Accepted time.Time
+	// Force makes Replay write the row even if gc may have removed a later deletion of its key.
+	Force bool
 }
 
 // ParseLoser parses a line of the file of losers.
@@ -32,6 +34,8 @@ type Replayed struct {
 	Written int `json:"written"`
 	// Newer counts the rows that were skipped because their keys have changed since they were accepted.
 	Newer int `json:"newer"`
+	// Collected counts the rows that were skipped because gc may have removed a later deletion of their keys.
+	Collected int `json:"collected"`
 	// Refused counts the rows that the cluster does not take, and Refusal is the reason for one of them.
 	Refused int    `json:"refused"`
 	Refusal string `json:"refusal,omitempty"`
@@ -50,7 +54,7 @@ func (s *Spool) Replay(ctx context.Context, losers []Loser) (Replayed, error) {
 	slices.Reverse(losers)
 	slices.SortStableFunc(losers, func(a, b Loser) int { return bytes.Compare(a.Key, b.Key) })
 	losers = slices.CompactFunc(losers, func(a, b Loser) bool { return bytes.Equal(a.Key, b.Key) })
-	// gc may have removed the deletion to which such a row has lost.
+	// Force must not write such a row after gc has removed the deletion to which it has lost.
 	losers = slices.DeleteFunc(losers, func(l Loser) bool { return l.Reason == string(machine.Newer) })
 	done := Replayed{Newer: all - len(losers)}
 	c := s.reachable()
@@ -67,11 +71,12 @@ func (s *Spool) Replay(ctx context.Context, losers []Loser) (Replayed, error) {
 
 // replay divides a batch until it has found the rows that the cluster refuses.
 func (s *Spool) replay(ctx context.Context, c cluster, losers []Loser, done *Replayed) error {
-	written, err := s.replayOnce(ctx, c, losers)
+	verdicts, err := s.replayOnce(ctx, c, losers)
 	switch refused := stderrors.Is(err, ErrRow); {
 	case err == nil:
-		done.Written += written
-		done.Newer += len(losers) - written
+		done.Written += verdicts[machine.Write]
+		done.Newer += verdicts[machine.Newer]
+		done.Collected += verdicts[machine.Collected]
 	case refused && len(losers) == 1:
 		done.Refused, done.Refusal = done.Refused+1, err.Error()
 	case refused:
@@ -86,12 +91,13 @@ func (s *Spool) replay(ctx context.Context, c cluster, losers []Loser, done *Rep
 	return nil
 }
 
-// replayOnce commits the losers that are newer than the records of their keys, in one transaction.
-func (s *Spool) replayOnce(ctx context.Context, c cluster, losers []Loser) (written int, err error) {
+// replayOnce commits the losers that are newer than the records of their keys, in one transaction. It
+// counts the verdicts.
+func (s *Spool) replayOnce(ctx context.Context, c cluster, losers []Loser) (map[machine.Verdict]int, error) {
 	s.replaying.Lock()
 	defer s.replaying.Unlock()
 	if s.queue.Counts().Waiting > 0 {
-		return 0, ErrWaiting
+		return nil, ErrWaiting
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.opts.WriteTimeout)
 	defer cancel()
@@ -102,28 +108,34 @@ func (s *Spool) replayOnce(ctx context.Context, c cluster, losers []Loser) (writ
 	for {
 		start, err := s.timestamp(ctx, c)
 		if err != nil {
-			return 0, err
+			return nil, err
 		}
-		newest, err := c.newest(ctx, slices.Min(accepted), start, keys)
+		evidence, err := c.newest(ctx, start, keys)
 		if err != nil {
-			return 0, err
+			return nil, err
 		}
 		var rows []Row
+		verdicts := make(map[machine.Verdict]int)
 		for i, l := range losers {
-			if machine.Judge(accepted[i], machine.Evidence{Newest: newest[i]}, true) == machine.Write {
+			if l.Force {
+				evidence[i].Deleted = 0
+			}
+			v := machine.Judge(accepted[i], evidence[i])
+			verdicts[v]++
+			if v == machine.Write {
 				rows = append(rows, l.Row)
 			}
 		}
 		if len(rows) == 0 {
-			return 0, nil
+			return verdicts, nil
 		}
 		commit, err := c.commit(ctx, start, rows)
 		if err == nil {
 			s.heard(commit) // rows that are kept from now on are newer
-			return len(rows), nil
+			return verdicts, nil
 		}
 		if !conflicting(err) || ctx.Err() != nil {
-			return 0, err
+			return nil, err
 		}
 	}
 }

@@ -201,6 +201,12 @@ func TestEnds(t *testing.T) {
 		"collected, by the deprecated option": {
 			want: "collected", options: func(o *Options) { o.WriteOlder = false }, during: collect,
 		},
+		"gc has removed a later deletion": {want: "collected", during: func(_ *process, stores *fakeStores) {
+			now := stores.now()
+			stores.mu.Lock()
+			defer stores.mu.Unlock()
+			stores.deleted = now + 1<<30
+		}},
 		"written after gc": {during: collect},
 		"written after gc, without Defaults": {
 			options: func(o *Options) { *o = Options{MaxSize: o.MaxSize, RetryInterval: o.RetryInterval} }, during: collect,

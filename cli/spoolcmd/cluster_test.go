@@ -13,10 +13,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/stretchr/testify/require"
+	"github.com/tikv/client-go/v2/tikv"
+	"github.com/tikv/client-go/v2/tikvrpc"
 	"github.com/tikv/client-go/v2/txnkv"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal"
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/internal/timestamp"
@@ -140,4 +144,67 @@ func TestOutageInAKeyspace(t *testing.T) {
 	defer misspelled.Close()
 	require.Eventually(t, func() bool { return misspelled.Status().Error != "" }, time.Minute, 10*time.Millisecond)
 	require.Regexp(t, `^403 keyspace "shpo".*does not exist`, post(t, &other, "k"))
+}
+
+// A row must not bring back a key whose later deletion gc has removed. Other rows still arrive.
+func TestARowLosesToADeletionThatGCHasRemoved(t *testing.T) {
+	c := shoaltest.Start(t, shoaltest.Stores(1))
+	pd, err := pdapi.NewSecure(c.PD(), rpc.Files{})
+	require.NoError(t, err)
+	addrs, err := rpc.FreeAddresses("127.0.0.1", 1)
+	require.NoError(t, err)
+	cfg := DefaultConfig()
+	cfg.Addr, cfg.PD, cfg.DataDir, cfg.Security = addrs[0], c.PD(), t.TempDir(), Security{}
+	keepOffline(t, cfg, false, numbered("deleted", 1, "v"), numbered("fresh", 1, "v"))
+	accepted := time.Now().UnixMilli()
+
+	db, err := shoal.Open(t.Context(), []string{c.PD()}, shoal.Options{})
+	require.NoError(t, err)
+	defer db.Close()
+	key := []byte("deleted0000")
+	require.Eventually(t, func() bool {
+		now, err := db.Now(t.Context())
+		return err == nil && now.Time().UnixMilli() > accepted
+	}, time.Minute, 10*time.Millisecond)
+	require.NoError(t, db.Delete(t.Context(), key))
+	client, err := rawclient.OpenTxnIn(t.Context(), "", c.PD(), rpc.Files{}, false)
+	require.NoError(t, err)
+	defer client.Close()
+	require.Eventually(t, func() bool {
+		_, _ = pd.Collect(t.Context(), 0) // the next poll repeats it
+		return !hasRecords(t.Context(), client, key)
+	}, 2*time.Minute, 200*time.Millisecond)
+
+	s, err := start(cfg, zap.NewNop())
+	require.NoError(t, err)
+	defer s.Close()
+	_, err = run(cfg, "status", "--wait")
+	require.ErrorContains(t, err, "rows were lost")
+	require.Equal(t, map[string]uint64{"collected": 1}, s.Status().Lost)
+	_, err = db.Get(t.Context(), []byte("fresh0000"))
+	require.NoError(t, err)
+	_, err = run(cfg, "replay")
+	require.ErrorContains(t, err, "--force")
+	_, err = db.Get(t.Context(), key)
+	require.ErrorIs(t, err, shoal.ErrNotFound)
+	_, err = run(cfg, "replay", "--force")
+	require.NoError(t, err)
+	_, err = db.Get(t.Context(), key)
+	require.NoError(t, err)
+}
+
+// hasRecords reports whether a key has records. It also returns true if the store does not answer.
+func hasRecords(ctx context.Context, c *txnkv.Client, key []byte) bool {
+	bo := tikv.NewBackofferWithVars(ctx, 1000, nil)
+	at, err := c.GetRegionCache().LocateKey(bo, key)
+	if err != nil {
+		return true
+	}
+	req := tikvrpc.NewRequest(tikvrpc.CmdMvccGetByKey, &kvrpcpb.MvccGetByKeyRequest{Key: key})
+	res, err := c.SendReq(bo, req, at.Region, time.Second)
+	if err != nil {
+		return true
+	}
+	answer := res.Resp.(*kvrpcpb.MvccGetByKeyResponse)
+	return answer.RegionError != nil || answer.Error != "" || len(answer.Info.GetWrites()) > 0
 }

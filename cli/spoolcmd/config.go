@@ -50,8 +50,8 @@ type HintedHandoff struct {
 	BatchSize config.Size `toml:"batch-size"`
 	// RetryConcurrency is the number of such transactions at the same time.
 	RetryConcurrency int `toml:"retry-concurrency"`
-	// Older is what happens to a row that has waited for longer than gc.life-time, so that a later deletion of
-	// its key may not be seen: write writes it, lose puts it into the file of losers.
+	// Older is what happens to a row that has waited for longer than gc.life-time: write writes it unless gc may
+	// have removed a later deletion of its key, and lose always puts it into the file of losers.
 	Older string `toml:"older"`
 }
 

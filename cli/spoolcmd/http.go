@@ -117,6 +117,9 @@ func replay(s *spool.Spool, w http.ResponseWriter, b *body) {
 		refuse(w, b.request, refused.code, refused)
 		return
 	}
+	for i := range losers {
+		losers[i].Force = b.request.URL.Query().Get("force") == "true"
+	}
 	switch done, err := s.Replay(b.request.Context(), losers); {
 	case err == nil:
 		answerJSON(w, http.StatusOK, done)

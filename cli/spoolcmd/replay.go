@@ -18,6 +18,7 @@ import (
 
 func replayCommand() *cobra.Command {
 	var r remote
+	var force bool
 	cmd := &cobra.Command{
 		Use:   "replay [FILE]",
 		Short: "Write lost rows whose keys have not changed since",
@@ -27,7 +28,8 @@ Without FILE, it is losers.ndjson in the spool's data directory. The spool must 
 wait. The file stays as it is: move it away afterwards. The command may be repeated, because it skips the rows that it
 has written.
 
-A deletion that is older than gc.life-time is not seen, so its key gets the row's value.`,
+If gc may have removed a later deletion of a row's key, the command skips the row, and fails. With --force it writes
+such rows, which can bring deleted keys back.`,
 		Example: `  shoal spool replay
   shoal spool replay losers-of-monday.ndjson`,
 		Args: cobra.MaximumNArgs(1),
@@ -38,7 +40,7 @@ A deletion that is older than gc.life-time is not seen, so its key gets the row'
 			if err := r.call(ctx, http.MethodGet, "/status", nil, &s); err != nil {
 				return err
 			}
-			total, err := r.replay(ctx, cmp.Or(append(args, s.LosersFile)...))
+			total, err := r.replay(ctx, cmp.Or(append(args, s.LosersFile)...), force)
 			if err != nil {
 				return err
 			}
@@ -51,15 +53,20 @@ A deletion that is older than gc.life-time is not seen, so its key gets the row'
 			if total.Refused > 0 {
 				return errors.Errorf("the cluster refuses %s: %s", countRows(total.Refused), total.Refusal)
 			}
+			if total.Collected > 0 {
+				return errors.Errorf("skipped %s, because their keys may have been deleted later, and gc has removed the "+
+					"records of deletions; --force writes them", countRows(total.Collected))
+			}
 			return err
 		},
 	}
 	r.flags(cmd)
+	cmd.Flags().BoolVar(&force, "force", false, "also write the rows whose keys may have been deleted later")
 	return cmd
 }
 
 // replay sends a file in batches, the last one first, so that the newest row of each key is written.
-func (r *remote) replay(ctx context.Context, name string) (total spool.Replayed, err error) {
+func (r *remote) replay(ctx context.Context, name string, force bool) (total spool.Replayed, err error) {
 	if name == "" {
 		return total, nil // the spool has no losers
 	}
@@ -78,10 +85,11 @@ func (r *remote) replay(ctx context.Context, name string) (total spool.Replayed,
 	for i := len(bounds) - 1; i > 0; i-- {
 		var done spool.Replayed
 		batch := io.NewSectionReader(f, bounds[i-1], bounds[i]-bounds[i-1])
-		if err := r.call(ctx, http.MethodPost, "/replay", batch, &done); err != nil {
+		if err := r.call(ctx, http.MethodPost, fmt.Sprint("/replay?force=", force), batch, &done); err != nil {
 			return total, errors.Errorf("%v\nwrote at least %s; the command may be repeated", err, countRows(total.Written))
 		}
 		total.Written, total.Newer = total.Written+done.Written, total.Newer+done.Newer
+		total.Collected += done.Collected
 		total.Refused, total.Refusal = total.Refused+done.Refused, cmp.Or(done.Refusal, total.Refusal)
 	}
 	return total, nil

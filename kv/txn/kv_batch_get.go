@@ -11,6 +11,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/kv/txn/mvcc"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 // kvBatchGet returns the pairs of the keys that exist as of a version, in the order of the request. To
@@ -44,7 +45,7 @@ func (c kvBatchGet) Needs() (request.Needs, error) {
 
 func (c kvBatchGet) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time) (request.Result, error) {
 	r := mvcc.NewReader(snap)
-	pairs, err := c.read(ctx, &view{
+	pairs, err := c.read(ctx, snap, &view{
 		r, snap.Region(), readAt{version: c.req.Version}, c.req.Context, c.req.NeedCommitTs, request.Closed(snap),
 	})
 	refused, err := splitError(err, r.Close())
@@ -80,8 +81,15 @@ func (c kvBatchGet) awaited(pairs []*kvrpcpb.KvPair) (key []byte) {
 	return key
 }
 
-func (c kvBatchGet) read(ctx context.Context, v *view) ([]*kvrpcpb.KvPair, error) {
-	page := kvPairs{limits: &c.Limits}
+func (c kvBatchGet) read(ctx context.Context, snap storage.Snapshot, v *view) ([]*kvrpcpb.KvPair, error) {
+	page, get := kvPairs{limits: &c.Limits}, v.get
+	if c.req.Context.GetTxnSource()&atomicpb.LastChanges != 0 {
+		gaps, err := readGaps(snap)
+		if err != nil {
+			return nil, err
+		}
+		get = func(key []byte) ([]byte, uint64, error) { return v.lastChange(key, gaps) }
+	}
 	for i, key := range c.req.Keys {
 		if i%request.DeadlineStride == request.DeadlineStride-1 {
 			if err := request.Checkpoint(ctx); err != nil {
@@ -91,7 +99,7 @@ func (c kvBatchGet) read(ctx context.Context, v *view) ([]*kvrpcpb.KvPair, error
 		if page.size > maxShortAnswer && c.short() {
 			return nil, errLargeAnswer
 		}
-		value, commitTS, err := v.get(key)
+		value, commitTS, err := get(key)
 		if err = page.add(key, value, commitTS, err); err != nil {
 			return nil, err
 		}

@@ -10,8 +10,12 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
+	"github.com/shoal-kv/shoal/proto/gap"
 )
 
 // gc visits a region page by page, and a key with many versions in several steps.
@@ -40,6 +44,33 @@ func TestCollect(t *testing.T) {
 	require.Equal(t, 1+collectVisits, len(strings.Fields(state)))
 	require.Contains(t, state, fmt.Sprintf("many:P%d@%d", 10*versions, 10*versions+5))
 	require.NotContains(t, state, "p:")
+}
+
+// gc marks the deletions that it removes, and a batch get with LastChanges reports the resulting gaps.
+func TestLastChangesOutliveGC(t *testing.T) {
+	s := synced(t)
+	s.given(write(10, 15, "gone", "v"), write(20, 25, "gone", ""), write(10, 15, "kept", "v"), write(40, 45, "late", ""))
+	task, step := s.ready(&GCPageRequest{SafePoint: 30})
+	require.Equal(t, request.Write, step)
+	var marked []string
+	for _, m := range task.Result.Writes {
+		if string(m.Value) == gap.OfDeletion {
+			marked = append(marked, string(m.Key))
+		}
+	}
+	require.Equal(t, []string{string(keys.Version(encodeBound(b("gone")), 25))}, marked)
+	s.write(task)
+
+	gaps := gap.List{{Start: encodeBound(b("g")), End: encodeBound(b("m")), Cause: gap.Collected, Timestamp: 25}}
+	s.apply([]storage.Modify{{Op: storage.Put, CF: engine.Local, Key: keys.Gaps(s.region.Id), Value: gaps.Encode()}})
+	var got []string
+	for _, p := range s.run(&kvrpcpb.BatchGetRequest{
+		Context: &kvrpcpb.Context{TxnSource: atomicpb.LastChanges}, Version: 50,
+		Keys: [][]byte{b("gone"), b("kept"), b("late"), b("never")},
+	}).(*kvrpcpb.BatchGetResponse).Pairs {
+		got = append(got, fmt.Sprintf("%s %d %s", p.Key, p.CommitTs, p.Value))
+	}
+	require.Equal(t, []string{"gone 25 unrecorded", "kept 15 ", "late 45 ", "never 0 unrecorded"}, got)
 }
 
 // T9: a transaction below the txn safe point can read nothing and lock nothing, but it can end. A transaction

@@ -12,6 +12,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/txn/mvcc"
 	"github.com/shoal-kv/shoal/proto/atomicpb"
 	"github.com/shoal-kv/shoal/proto/feature"
+	"github.com/shoal-kv/shoal/proto/gap"
 )
 
 // needsAt returns the needs of a command that reads some keys, or a range of them, as of a version.
@@ -71,6 +72,20 @@ func (v *view) get(key []byte) (value []byte, commitTS uint64, err error) {
 		commitTS = 0
 	}
 	return value, commitTS, err
+}
+
+// lastChange is get with the option atomicpb.LastChanges.
+func (v *view) lastChange(key []byte, gaps gap.List) (value []byte, commitTS uint64, err error) {
+	v.needCommitTS = true // so the lock of a committed transaction is an error: it has no commit timestamp
+	if value, commitTS, err = v.get(key); value != nil || err != nil {
+		return []byte{}, commitTS, err
+	}
+	encoded := keys.EncodeBytes(nil, key)
+	deletion, err := v.Change(encoded, v.version)
+	if deletion == nil {
+		return []byte(atomicpb.Unrecorded), gaps.LastDeletion(encoded, v.version), err
+	}
+	return []byte{}, deletion.CommitTS, err
 }
 
 // seesLocks reports whether locks matter. Under read committed, the newest committed value is always correct.

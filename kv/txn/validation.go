@@ -160,14 +160,18 @@ func naming(encoded []byte, err error) error {
 	return refused
 }
 
+func readGaps(snap storage.Snapshot) (gap.List, error) {
+	stored, err := snap.Get(engine.Local, keys.Gaps(snap.Region().GetId()))
+	if err != nil {
+		return nil, err
+	}
+	return gap.Decode(stored)
+}
+
 // checkGaps returns a conflict if a bulk load, the deletion of a range or a recovery may have changed what
 // the transaction has read. These leave no record that is newer than the read.
 func (v *validation) checkGaps() error {
-	stored, err := v.snap.Get(engine.Local, keys.Gaps(v.snap.Region().GetId()))
-	if err != nil || stored == nil {
-		return err
-	}
-	gaps, err := gap.Decode(stored)
+	gaps, err := readGaps(v.snap)
 	if gaps = gaps.After(v.req.ReadAt); err != nil || len(gaps) == 0 {
 		return err
 	}

@@ -41,7 +41,15 @@ const (
 	// The store confirms that: a page has the flag ShowsPresent, and a get has a CommitTs, which is Absent if
 	// there is no value. A store of an earlier release finds nothing at version 0, and confirms nothing.
 	Present = 1 << 56
+	// LastChanges makes a batch get return a pair for each key, also for an absent one. Its CommitTs is that of
+	// the key's newest put or delete, and it has no value. For a key without such a record, the value is
+	// Unrecorded, and CommitTs is the latest time at which the key may have been deleted, or 0. A store of an
+	// earlier release returns no pair for an absent key.
+	LastChanges = 1 << 55
 )
+
+// Unrecorded is the value with which LastChanges reports a key without a record.
+const Unrecorded = "unrecorded"
 
 // Absent is the CommitTs with which a read of the present reports a key without a value.
 const Absent = 1

@@ -93,6 +93,10 @@ func DecodeStamp(b []byte) (index, ts uint64, ok bool) {
 	return binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:]), true
 }
 
+// OfDeletion is the value of the Delete by which gc removes the record of a deletion. A replica then records
+// a Collected gap. A store of an earlier release ignores the value.
+const OfDeletion = "d"
+
 // Metadata is the key by which a client of feeds requests gaps and signs of life. A store that sends them
 // repeats it in the header of the stream. It is not among the features, because a store of an earlier release
 // would refuse the stream.

@@ -12,6 +12,9 @@
 // in the change's own entry would be too early: a backup could get a later one, and read the region before
 // the entry is applied. Until the second step, every new feed reports the gap.
 //
+// The deletions that gc has removed are gaps too. No feed reaches back to them, but a client that writes a row
+// late must know whether its key may have been deleted meanwhile (package spool).
+//
 // Gaps need no feature level: an earlier build ignores their keys, their timestamps in the log, and their
 // field in a snapshot. It records none, so clients ask stores whether they report gaps (Metadata), and a
 // snapshot from it is a gap itself (Unrecorded).
@@ -19,6 +22,7 @@ package gap
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -34,13 +38,16 @@ const (
 	// Unrecorded means that the data came from a store of an earlier release, which records no gaps. Probably
 	// there was none.
 	Unrecorded
+	// Collected means that gc has removed the records of deletions. The gap's timestamp is that of the newest
+	// one, so it is below the safe point.
+	Collected
 )
 
 func (c Cause) String() string {
 	var names []string
 	for i, name := range []string{
 		"a bulk load", "the deletion of a range", "a recovery after a lost majority",
-		"changes that a store of an earlier release has not recorded",
+		"changes that a store of an earlier release has not recorded", "deletions that gc has removed",
 	} {
 		if c&(1<<i) != 0 {
 			names = append(names, name)
@@ -75,22 +82,32 @@ func (l List) Add(more ...Gap) List {
 	slices.SortStableFunc(all, compareAge)
 	for len(all) > maxGaps {
 		from, into := all.joinable()
-		older, g := all[from], &all[into]
-		if bytes.Compare(older.Start, g.Start) < 0 {
-			g.Start = older.Start
-		}
-		if len(older.End) == 0 || len(g.End) > 0 && bytes.Compare(older.End, g.End) > 0 {
-			g.End = older.End
-		}
-		g.Cause |= older.Cause
+		all[into].Cover(all[from])
 		all = slices.Delete(all, from, from+1)
 	}
 	return all
 }
 
+// Cover extends the range and the causes of g by those of another gap.
+func (g *Gap) Cover(other Gap) {
+	if bytes.Compare(other.Start, g.Start) < 0 {
+		g.Start = other.Start
+	}
+	if len(other.End) == 0 || len(g.End) > 0 && bytes.Compare(other.End, g.End) > 0 {
+		g.End = other.End
+	}
+	g.Cause |= other.Cause
+}
+
 // joinable returns the oldest two gaps with the same cause. If an old deletion of a range were joined to a
 // later bulk load, it would seem to follow a backup that has seen it, and `backup --since` would refuse.
+// Collected gaps are joined first, because each run of gc adds some, which would displace all others.
 func (l List) joinable() (older, newer int) {
+	if older := slices.IndexFunc(l, isCollected); older >= 0 {
+		if next := slices.IndexFunc(l[older+1:], isCollected); next >= 0 {
+			return older, older + 1 + next
+		}
+	}
 	for newer := range l {
 		if older := slices.IndexFunc(l[:newer], func(g Gap) bool { return g.Cause == l[newer].Cause }); older >= 0 {
 			return older, newer
@@ -129,9 +146,26 @@ func (l List) Within(start, end []byte) (parts List) {
 	return parts
 }
 
-// After returns the gaps that a snapshot at a timestamp may not reflect.
+func isCollected(g Gap) bool { return g.Cause == Collected }
+
+// After returns the gaps that a snapshot at a timestamp may not reflect. No snapshot is below the safe point,
+// so each reflects the Collected gaps.
 func (l List) After(ts uint64) List {
-	return slices.DeleteFunc(slices.Clone(l), func(g Gap) bool { return g.Timestamp != 0 && g.Timestamp <= ts })
+	return slices.DeleteFunc(slices.Clone(l), func(g Gap) bool {
+		return g.Timestamp != 0 && g.Timestamp <= ts || isCollected(g)
+	})
+}
+
+// LastDeletion returns the latest time at which a stored key may have been deleted without a record that
+// remains, or 0. now stands for the time of a gap without a timestamp.
+func (l List) LastDeletion(key []byte, now uint64) (ts uint64) {
+	for _, g := range l {
+		contains := bytes.Compare(g.Start, key) <= 0 && (len(g.End) == 0 || bytes.Compare(key, g.End) < 0)
+		if contains && g.Cause&(Collected|DeleteRange) != 0 {
+			ts = max(ts, cmp.Or(g.Timestamp, now))
+		}
+	}
+	return ts
 }
 
 // Inherited returns the gaps for another region, in whose log their indexes have no meaning.

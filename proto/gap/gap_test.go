@@ -45,6 +45,24 @@ func TestOldDeletionKeepsItsTimestamp(t *testing.T) {
 	require.Equal(t, DeleteRange, list.After(5)[0].Cause)
 }
 
+// Each run of gc adds a gap. These neither make the other gaps wider, nor reach a feed.
+func TestCollectedGapsDisplaceNoOthers(t *testing.T) {
+	ingests := List{
+		{Start: []byte("a"), End: []byte("b"), Cause: Ingest, Timestamp: 5},
+		{Start: []byte("y"), End: []byte("z"), Cause: Ingest, Timestamp: 6},
+	}
+	list := ingests
+	for i := range byte(2 * maxGaps) {
+		list = list.Add(Gap{Start: []byte{'c' + i}, End: []byte{'d' + i}, Cause: Collected, Timestamp: 10 + uint64(i)})
+	}
+	require.Equal(t, ingests, list.After(0))
+	for i := range byte(2 * maxGaps) {
+		require.GreaterOrEqual(t, list.LastDeletion([]byte{'c' + i}, 100), 10+uint64(i))
+	}
+	require.Zero(t, list.LastDeletion([]byte("a"), 100), "a bulk load deletes nothing")
+	require.EqualValues(t, 100, list.Add(Gap{Cause: DeleteRange, Index: 3}).LastDeletion([]byte("a"), 100))
+}
+
 func TestSnapshotOfAnEarlierRelease(t *testing.T) {
 	known := List{{Start: []byte("c"), End: []byte("d"), Cause: DeleteRange, Timestamp: 10}}
 	data, err := (&raft_serverpb.RaftSnapshotData{FileSize: 5}).Marshal()

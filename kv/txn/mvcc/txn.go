@@ -4,6 +4,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/storage"
+	"github.com/shoal-kv/shoal/proto/gap"
 )
 
 // Txn collects the writes of one command for the transaction that began at StartTS. Its reads do not see its
@@ -184,7 +185,9 @@ func (t *Txn) ContinueGC(key []byte, safePoint, from uint64, limit int) (rest ui
 		}
 	}
 	if err == nil && seen != nil && seen.Kind == keys.KindDelete && seen.CommitTS < safePoint {
-		t.forget(key, seen)
+		t.write(storage.Modify{
+			Op: storage.Delete, CF: engine.Write, Key: keys.Version(key, seen.CommitTS), Value: []byte(gap.OfDeletion),
+		})
 	}
 	return 0, err
 }

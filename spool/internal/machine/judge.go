@@ -14,7 +14,7 @@ const (
 	Write Verdict = "write"
 	// Newer means that the key has a newer value, or was deleted later.
 	Newer Verdict = "newer"
-	// Collected means that gc may have deleted the record that would show whether something is newer.
+	// Collected means that the key may have been deleted later, but no record of that remains.
 	Collected Verdict = "collected"
 	// Expired means that the row has waited for longer than the maximum age.
 	Expired Verdict = "expired"
@@ -33,17 +33,16 @@ type Evidence struct {
 	// Own means that this record is an older row of the same queue. It was committed after the row in question
 	// was accepted, but it is not newer.
 	Own bool
-	// SafePoint is the timestamp up to which gc may have deleted records.
-	SafePoint uint64
+	// Deleted is the latest time at which the key may have been deleted without a record that remains.
+	Deleted uint64
 }
 
-// Judge decides about a row by its time of acceptance. With older, it writes the row if gc may have deleted
-// something newer.
-func Judge(accepted uint64, e Evidence, older bool) Verdict {
+// Judge decides about a row by its time of acceptance.
+func Judge(accepted uint64, e Evidence) Verdict {
 	switch {
 	case e.Newest > accepted && !e.Own:
 		return Newer
-	case accepted <= e.SafePoint && !older:
+	case accepted <= e.Deleted && e.Deleted > 0:
 		return Collected
 	}
 	return Write

@@ -92,19 +92,17 @@ func TestPauses(t *testing.T) {
 func TestJudge(t *testing.T) {
 	for _, test := range []struct {
 		evidence Evidence
-		older    bool
 		want     Verdict
 	}{
-		{Evidence{}, false, Write},
-		{Evidence{Newest: 10}, false, Write},
-		{Evidence{Newest: 11}, false, Newer},
-		{Evidence{Newest: 11, Own: true}, false, Write},
-		{Evidence{SafePoint: 9}, false, Write},
-		{Evidence{SafePoint: 10}, false, Collected},
-		{Evidence{SafePoint: 10}, true, Write},
-		{Evidence{Newest: 11, SafePoint: 10}, true, Newer},
+		{Evidence{}, Write},
+		{Evidence{Newest: 10}, Write},
+		{Evidence{Newest: 11}, Newer},
+		{Evidence{Newest: 11, Own: true}, Write},
+		{Evidence{Deleted: 9}, Write},
+		{Evidence{Deleted: 10}, Collected},
+		{Evidence{Newest: 11, Deleted: 10}, Newer},
 	} {
-		require.Equal(t, test.want, Judge(10, test.evidence, test.older), "%+v", test)
+		require.Equal(t, test.want, Judge(10, test.evidence), "%+v", test)
 	}
 }
 

@@ -31,6 +31,17 @@ func (a *applier) addGap(batch engine.Batch, cause gap.Cause, start, end []byte,
 	a.setGaps(batch, a.gaps.Add(gap.Gap{Start: bytes.Clone(start), End: bytes.Clone(end), Cause: cause, Index: index}))
 }
 
+// coverDeletion extends a gap by the record of a deletion that gc removes. The zero Gap is empty.
+func coverDeletion(g *gap.Gap, record []byte) {
+	key, commitTS, _ := keys.SplitVersion(record) // gc has encoded it
+	one := gap.Gap{Start: bytes.Clone(key), End: append(bytes.Clone(key), 0), Cause: gap.Collected}
+	if g.Cause == 0 {
+		*g = one
+	}
+	g.Cover(one)
+	g.Timestamp = max(g.Timestamp, commitTS)
+}
+
 // setGaps replaces the region's gaps.
 func (a *applier) setGaps(batch engine.Batch, gaps gap.List) {
 	if len(gaps)+len(a.gaps) > 0 {

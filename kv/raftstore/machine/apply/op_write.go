@@ -19,7 +19,8 @@ func (a *applier) applyWrite(c *entry.Part, batch engine.Batch) error {
 	if err := a.checkKeys(c.Body); err != nil {
 		return err
 	}
-	return entry.DecodeOps(c.Body, func(op entry.Op, cf engine.CF, key, value []byte) error {
+	var collected gap.Gap
+	err := entry.DecodeOps(c.Body, func(op entry.Op, cf engine.CF, key, value []byte) error {
 		switch op {
 		case entry.Put:
 			batch.Put(cf, key, value)
@@ -29,6 +30,9 @@ func (a *applier) applyWrite(c *entry.Part, batch engine.Batch) error {
 			if index, ts, ok := gap.DecodeStamp(value); ok && cf == engine.Write {
 				a.setGaps(batch, a.gaps.Stamp(index, ts))
 				break
+			}
+			if cf == engine.Write && string(value) == gap.OfDeletion {
+				coverDeletion(&collected, key)
 			}
 			batch.Delete(cf, key)
 			a.results.Deletes++
@@ -47,6 +51,10 @@ func (a *applier) applyWrite(c *entry.Part, batch engine.Batch) error {
 		}
 		return nil
 	})
+	if collected.Cause != 0 {
+		a.setGaps(batch, a.gaps.Add(collected))
+	}
+	return err
 }
 
 // checkKeys rejects a part if one of its keys is outside of the region.
