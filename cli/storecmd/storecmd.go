@@ -9,6 +9,8 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"math"
+	"runtime/debug"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -158,9 +160,16 @@ func (o *options) serve(cmd *cobra.Command, cfg *config.Config, start Start) err
 			return err
 		}
 		if read.MemoryUsageLimit == limit {
-			read.MemoryUsageLimit = cfg.MemoryUsageLimit // the start may have computed it from the machine's memory
+			read.MemoryUsageLimit = 0 // the store keeps its limit, which it may have computed from the machine's memory
 		}
 		return running.Reload(read)
+	}
+	var store resizable
+	if share := config.MachineShare(); limit == 0 && debug.SetMemoryLimit(-1) == math.MaxInt64 {
+		d.Watch = func(ctx context.Context) error {
+			followMemory(ctx, store, share, config.MachineShare, logger.Logger)
+			return nil
+		}
 	}
 	return d.Run(func(ctx context.Context) (daemon.Service, error) {
 		logger.Info("starting a store", zap.String("release", version.Release), zap.String("git-hash", version.Hash()),
@@ -170,7 +179,9 @@ func (o *options) serve(cmd *cobra.Command, cfg *config.Config, start Start) err
 		}
 		cfg.LimitMemory(1)
 		daemon.LimitMemory(uint64(cfg.MemoryUsageLimit), logger.Logger)
-		return start(ctx, cfg, logger, registry)
+		service, err := start(ctx, cfg, logger, registry)
+		store, _ = service.(resizable)
+		return service, err
 	})
 }
 

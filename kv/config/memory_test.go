@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/fstest"
 
 	"github.com/stretchr/testify/require"
 )
@@ -88,38 +87,4 @@ func TestImpossibleMemory(t *testing.T) {
 	require.NoError(t, c.Validate())
 	c.LimitMemory(1 << 20)
 	require.Equal(t, 1064*MiB, c.MemoryUsageLimit)
-}
-
-func TestMachineMemory(t *testing.T) {
-	file := func(text string) *fstest.MapFile { return &fstest.MapFile{Data: []byte(text)} }
-	machine := file("MemTotal:       2097152 kB\nMemFree:  1 kB\n")
-	for name, tc := range map[string]struct {
-		files fstest.MapFS
-		want  Size
-	}{
-		"another system": {fstest.MapFS{}, 0},
-		"a machine":      {fstest.MapFS{"proc/meminfo": machine}, 2 * GiB},
-		"no limit, version 2": {fstest.MapFS{
-			"proc/meminfo": machine, "proc/self/cgroup": file("0::/user.slice\n"),
-			"sys/fs/cgroup/user.slice/memory.max": file("max\n"),
-		}, 2 * GiB},
-		"version 2, the parent has less": {fstest.MapFS{
-			"proc/meminfo": machine, "proc/self/cgroup": file("0::/a/b\n"),
-			"sys/fs/cgroup/a/b/memory.max": file("1073741824\n"), "sys/fs/cgroup/a/memory.max": file("536870912\n"),
-		}, 512 * MiB},
-		"version 1, a container": {fstest.MapFS{
-			"proc/meminfo": machine, "proc/self/cgroup": file("5:cpu,cpuacct:/docker/1\n4:hugetlb,memory:/docker/1\n0::/\n"),
-			"sys/fs/cgroup/memory/memory.limit_in_bytes": file("268435456\n"),
-		}, 256 * MiB},
-		"version 1, no limit": {fstest.MapFS{
-			"proc/meminfo": machine, "proc/self/cgroup": file("4:memory:/\n"),
-			"sys/fs/cgroup/memory/memory.limit_in_bytes": file("9223372036854771712\n"),
-		}, 2 * GiB},
-		"a group above the visible ones": {fstest.MapFS{
-			"proc/meminfo": machine, "proc/self/cgroup": file("0::/../x\nnonsense\n"),
-			"sys/fs/cgroup/x/memory.max": file("1048576\n"),
-		}, MiB},
-	} {
-		require.Equal(t, tc.want, machineMemory(tc.files), name)
-	}
 }

@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"io/fs"
 	"os"
 	"runtime"
 	"time"
@@ -53,12 +54,19 @@ type cpuMeter struct {
 
 // startCPUMeter begins a window. 0 cores means GOMAXPROCS.
 func startCPUMeter(cores int) cpuMeter {
-	m := cpuMeter{cores: float64(cmp.Or(cores, runtime.GOMAXPROCS(0))), began: time.Now(), idle: machineIdle()}
-	if quota := cgroup.CPUQuota(os.DirFS("/")); quota > 0 && quota <= m.cores {
-		m.cores, m.capped = quota, true
-	}
+	m := cpuMeter{began: time.Now(), idle: machineIdle()}
+	m.cores, m.capped = usableCores(os.DirFS("/"), cores)
 	m.used, _ = processUsage()
 	return m
+}
+
+// usableCores returns the given cores, or the quota of the process if that caps them.
+func usableCores(root fs.FS, cores int) (usable float64, capped bool) {
+	usable = float64(cmp.Or(cores, runtime.GOMAXPROCS(0)))
+	if quota := cgroup.CPUQuota(root); quota > 0 && quota <= usable {
+		return quota, true
+	}
+	return usable, false
 }
 
 // quota returns the cores to which a control group caps the store, or 0 without a cap.

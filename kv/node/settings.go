@@ -1,9 +1,11 @@
 package node
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"path/filepath"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -134,6 +136,7 @@ func (n *Node) changeConfig(values map[string]*string) error {
 
 // Reload applies what has changed in the configuration file since the start or the last Reload. Settings that
 // were changed while the store ran precede the file, as at a start. Keys that need a restart are logged.
+// A memory-usage-limit of 0 stands for the present one.
 func (n *Node) Reload(read *config.Config) error {
 	s := &n.settings
 	s.mu.Lock()
@@ -160,6 +163,7 @@ func (n *Node) Reload(read *config.Config) error {
 		return errors.Annotate(err, "no setting is changed, because together with those that were changed while the store ran, "+
 			"or that take a restart, they would be invalid")
 	}
+	read.MemoryUsageLimit = cmp.Or(read.MemoryUsageLimit, given.MemoryUsageLimit)
 	later, err := config.Differences(read, given)
 	if err != nil {
 		return err
@@ -170,6 +174,26 @@ func (n *Node) Reload(read *config.Config) error {
 	level := given.Log.Level != s.given.Log.Level
 	s.given = *given
 	return n.takeOver(next, level)
+}
+
+// ResizeMemory fits memory-usage-limit, the cache and the limit of the Go runtime to a size. The store must be
+// alone in its process. Queues and memtables keep their sizes until the next start.
+func (n *Node) ResizeMemory(size config.Size) error {
+	s := &n.settings
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ended {
+		return nil
+	}
+	given := s.given
+	given.FitMemory(size)
+	next, err := given.With(s.changes)
+	if err != nil {
+		return err
+	}
+	s.given = given
+	debug.SetMemoryLimit(int64(given.MemoryUsageLimit))
+	return n.takeOver(next, false)
 }
 
 // takeOver passes a valid configuration to the parts of the store. If level is false, it does not change the
@@ -232,6 +256,8 @@ func (n *Node) apply(next, before *config.Config) {
 	}
 	if to.cache != from.cache && len(n.engines.pebbles) > 0 {
 		n.engines.pebbles[0].ResizeCache(int64(to.cache)) // the data engine's
+	}
+	if to.cache != from.cache || next.MemoryUsageLimit != before.MemoryUsageLimit {
 		n.memory.limit.Store(memoryLimit(next))
 	}
 }

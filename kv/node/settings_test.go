@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"testing"
+	"testing/fstest"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
@@ -110,6 +112,26 @@ func TestReloadTakesOverTheFile(t *testing.T) {
 	require.ErrorContains(t, n.Reload(&read), "no setting is changed")
 	n.settings.end()
 	require.ErrorContains(t, n.Reload(given), "the store is stopping")
+}
+
+func TestResizedMemoryChangesTheCacheAndTheLimits(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
+	given := config.Default()
+	given.Storage.DataDir, given.MemoryUsageLimit = t.TempDir(), 24*config.GiB
+	n := settingsNode(t, given)
+	n.memory = newMemoryGuard(n.config())
+	require.NoError(t, n.ResizeMemory(3*config.GiB))
+	require.Equal(t, config.GiB, n.config().Storage.BlockCache.Capacity)
+	require.EqualValues(t, 3*config.GiB, debug.SetMemoryLimit(-1))
+	require.Less(t, n.memory.limit.Load(), uint64(3*config.GiB))
+}
+
+func TestUsableCoresAreAFraction(t *testing.T) {
+	cores, capped := usableCores(fstest.MapFS{
+		"proc/self/cgroup": {Data: []byte("0::/\n")}, "sys/fs/cgroup/cpu.max": {Data: []byte("50000 100000\n")},
+	}, 2)
+	require.True(t, capped)
+	require.InDelta(t, 0.5, cores, 0)
 }
 
 func TestWhatCannotBeKeptIsNotChanged(t *testing.T) {

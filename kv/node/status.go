@@ -3,6 +3,7 @@ package node
 import (
 	"net"
 	"net/http"
+	"os"
 	"runtime/debug"
 	"time"
 
@@ -155,7 +156,7 @@ var (
 		"Regions of this store that know of no leader.", nil, nil)
 	pending = prometheus.NewDesc("tikv_worker_pending_task_total", "Tasks that wait for a worker.", []string{"name"},
 		nil)
-	cores = prometheus.NewDesc("tikv_server_cpu_cores_quota", "Processors that this process may use at once.", nil,
+	cores = prometheus.NewDesc("tikv_server_cpu_cores_quota", "Cores that this process may use, or its quota if lower.", nil,
 		nil)
 	memoryQuota = prometheus.NewDesc("tikv_server_memory_quota_bytes",
 		"Memory limit of the process. Near it, the garbage collector runs more often.",
@@ -212,7 +213,8 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 			count(newestScans, m.NewestMisses, "miss")
 		}
 	}
-	gauge(cores, uint64(c.n.cores))
+	usable, _ := usableCores(os.DirFS("/"), c.n.cores)
+	ch <- prometheus.MustNewConstMetric(cores, prometheus.GaugeValue, usable)
 	gauge(memoryQuota, uint64(debug.SetMemoryLimit(-1)))
 	used, _ := readMemory()
 	gauge(memoryUsed, used)
