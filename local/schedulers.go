@@ -66,7 +66,7 @@ func (c *Cluster) schedulerConfigs() ([]server.Config, error) {
 		cfg := c.opts.Scheduler
 		cfg.Name = SchedulerName(i, c.opts.Schedulers)
 		cfg.DataDir = filepath.Join(c.opts.Dir, cfg.Name)
-		if err := os.MkdirAll(cfg.DataDir, 0o750); err != nil {
+		if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
 			return nil, errors.WithStack(err)
 		}
 		at := c.opts.Listen(cfg.Name)

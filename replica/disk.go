@@ -61,6 +61,9 @@ func (h *Host) openData() error {
 		h.data = memdb.New()
 	} else {
 		dir := filepath.Join(h.cfg.Dir, "data")
+		if err := files.MakePrivateDir(dir); err != nil {
+			return errors.WithStack(err)
+		}
 		db, err := pebbledb.Open(pebbledb.Options{
 			Dir: dir, Logger: h.logger, BlockCacheBytes: 8 << 20, SeldomSynced: true, OnFatal: h.diskFailed,
 		})

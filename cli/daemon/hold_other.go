@@ -2,13 +2,10 @@
 
 package daemon
 
-import (
-	"io"
-	"os"
-)
+import "io"
 
 // Hold does nothing here: the engine and etcd lock their own directories.
-func Hold(string, string, os.FileMode) (io.Closer, error) { return io.NopCloser(nil), nil }
+func Hold(string, string) (io.Closer, error) { return io.NopCloser(nil), nil }
 
 // Holder does not know any process here.
 func Holder(string, string) int { return 0 }

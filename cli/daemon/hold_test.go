@@ -12,7 +12,7 @@ import (
 func TestServicesShareADirectory(t *testing.T) {
 	dir := t.TempDir()
 	for _, service := range []string{"store", "scheduler"} {
-		held, err := Hold(dir, service, 0o755)
+		held, err := Hold(dir, service)
 		require.NoError(t, err)
 		defer held.Close()
 		require.FileExists(t, holdFile(dir, service))

@@ -18,8 +18,8 @@ func holdFile(dir, service string) string { return filepath.Join(dir, service+".
 // Hold locks a service's data directory, and creates it if necessary. The kernel releases the lock when the
 // process ends, so the lock also shows which process uses the directory. Errors of the lock are ignored
 // unless another process has it, because not every file system supports locks.
-func Hold(dir, service string, mode os.FileMode) (io.Closer, error) {
-	if err := os.MkdirAll(dir, mode); err != nil {
+func Hold(dir, service string) (io.Closer, error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, errors.Annotate(err, "cannot make the data directory")
 	}
 	f, err := os.OpenFile(holdFile(dir, service), os.O_CREATE|os.O_RDWR, 0o600)

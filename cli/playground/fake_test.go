@@ -34,7 +34,7 @@ func fake(mode string, args []string) int {
 		k, v, _ := strings.Cut(strings.TrimPrefix(a, "--"), "=")
 		flags[k] = v
 	}
-	held, err := daemon.Hold(flags["data-dir"], args[0], 0o755)
+	held, err := daemon.Hold(flags["data-dir"], args[0])
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1

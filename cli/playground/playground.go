@@ -211,7 +211,7 @@ func (p *playground) makeDir() (remove func(), err error) {
 		if p.dir, err = filepath.Abs(p.dir); err != nil {
 			return nil, errors.WithStack(err)
 		}
-		return func() {}, errors.Annotate(os.MkdirAll(p.dir, 0o755), "cannot make the data directory")
+		return func() {}, errors.Annotate(os.MkdirAll(p.dir, 0o700), "cannot make the data directory")
 	}
 	if p.dir, err = os.MkdirTemp("", "shoal-playground-"); err != nil {
 		return nil, errors.Annotate(err, "cannot make a temporary directory")

@@ -139,7 +139,7 @@ func (o *options) serve(cmd *cobra.Command, cfg *Config) error {
 	if err != nil {
 		return err
 	}
-	held, err := daemon.Hold(cfg.DataDir, "scheduler", 0o700)
+	held, err := daemon.Hold(cfg.DataDir, "scheduler")
 	if err != nil {
 		return err
 	}

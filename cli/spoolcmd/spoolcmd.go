@@ -99,7 +99,7 @@ func serve(cfg *Config, next *daemon.NextStart) error {
 		return err
 	}
 	defer func() { _ = logger.Close() }() // nothing more will be logged
-	held, err := daemon.Hold(cfg.DataDir, "spool", 0o700)
+	held, err := daemon.Hold(cfg.DataDir, "spool")
 	if err != nil {
 		return err
 	}

@@ -48,7 +48,7 @@ func startStore(ctx context.Context, cfg *config.Config, logger *log.Logger,
 	var opts []client.Option
 	var held io.Closer = io.NopCloser(nil)
 	if cfg.Storage.Engine != config.EngineMem {
-		if held, err = daemon.Hold(cfg.Storage.DataDir, "store", 0o755); err != nil {
+		if held, err = daemon.Hold(cfg.Storage.DataDir, "store"); err != nil {
 			return nil, err
 		}
 		opts = append(opts, client.Remember(filepath.Join(cfg.Storage.DataDir, schedulersFile)))

@@ -4,6 +4,7 @@ package files
 
 import (
 	stderrors "errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -48,6 +49,24 @@ func Replace(name string, perm os.FileMode, write func(w io.Writer) error) (err 
 		return err
 	}
 	return SyncDir(filepath.Dir(name))
+}
+
+// MakePrivateDir is MakeDir for users' data. It also closes an existing directory to other users, so the modes
+// of the files in it do not matter. The directory must belong to this program alone.
+func MakePrivateDir(dir string) error {
+	const private, others = 0o700, 0o007
+	if err := MakeDir(dir, private); err != nil {
+		return err
+	}
+	info, err := os.Stat(dir)
+	if err != nil || info.Mode().Perm()&^private == 0 {
+		return err
+	}
+	// A process may use a volume through its group, and then cannot change the mode.
+	if err := os.Chmod(dir, private); err != nil && info.Mode()&others != 0 {
+		return fmt.Errorf("all users may read the data; run chmod o= on the directory: %w", err)
+	}
+	return nil
 }
 
 // MakeDir creates a directory and its missing parents, and makes their names durable.

@@ -13,7 +13,7 @@ import (
 
 // FS is a file system. Names are paths. Safe for concurrent use.
 type FS interface {
-	// MakeDir creates a directory, durably.
+	// MakeDir creates a directory, durably. Only its owner may use it afterwards, also if it has existed.
 	MakeDir(name string) error
 	// List returns the names in a directory, sorted. They are none if there is no such directory.
 	List(dir string) ([]string, error)
@@ -45,7 +45,7 @@ type File interface {
 type OS struct{}
 
 // MakeDir implements FS.
-func (OS) MakeDir(name string) error { return files.MakeDir(name, 0o755) }
+func (OS) MakeDir(name string) error { return files.MakePrivateDir(name) }
 
 // List implements FS.
 func (OS) List(dir string) ([]string, error) {

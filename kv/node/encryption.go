@@ -94,7 +94,7 @@ func (e *engines) applyEncryption() error {
 	if !keys.Outdated() && (keys.Current() == 0 || keys.Has(e.atRest.marked)) {
 		return nil // a rotation that is due must not keep a full store from starting
 	}
-	if err := files.MakeDir(e.inDataDir(stateDir), 0o755); err != nil {
+	if err := files.MakePrivateDir(e.inDataDir(stateDir)); err != nil {
 		return errors.WithStack(err)
 	}
 	return e.updateKeys()

@@ -31,7 +31,7 @@ func keepEngine(dataDir, name string, logger *zap.Logger) error {
 			logger.Warn("the file that names the engine is damaged and will be written again",
 				zap.String("file", path), zap.String("content", said), zap.String("engine", made))
 		}
-		if err = files.MakeDir(dataDir, 0o755); err == nil {
+		if err = files.MakeDir(dataDir, 0o700); err == nil {
 			err = files.Write(path, []byte(made+"\n"), 0o600)
 		}
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
@@ -121,6 +122,9 @@ type engineOpener func(name string, cacheBytes int64, memTable config.Size) (eng
 
 func (e *engines) openPebble(name string, cacheBytes int64, memTable config.Size) (engine.Engine, error) {
 	dir := filepath.Join(e.cfg.Storage.DataDir, name)
+	if err := files.MakePrivateDir(dir); err != nil {
+		return nil, errors.WithStack(err)
+	}
 	opts := pebbledb.Options{
 		Dir: dir, BlockCacheBytes: cacheBytes, Logger: e.logger.Named(name), OnFatal: e.fault.report,
 		MemTableBytes: int(memTable), MaxMemTables: config.MaxMemTables,
@@ -161,6 +165,9 @@ func (e *engines) openOther(name string, cacheBytes int64, _ config.Size) (engin
 		return nil, err
 	}
 	dir := filepath.Join(e.cfg.Storage.DataDir, name)
+	if err := files.MakePrivateDir(dir); err != nil {
+		return nil, errors.WithStack(err)
+	}
 	db, usage, err := open(dir, cacheBytes, e.cfg, e.logger.Named(name), e.fault.report)
 	if err != nil {
 		return nil, errors.Annotatef(err, "cannot open the %s engine in %s", name, dir)
