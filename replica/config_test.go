@@ -269,7 +269,7 @@ func TestDurableMachine(t *testing.T) {
 			Settings: replica.Settings{SnapshotBytes: 100},
 		})
 		require.NoError(t, err)
-		g, err := h.Create(ctx, 1, addr)
+		g, err := h.CreateOrFound(ctx, 1, addr)
 		require.NoError(t, err)
 		return g
 	}

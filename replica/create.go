@@ -69,11 +69,45 @@ const (
 // Create creates a group with these members, which are addresses of hosts. It can be called on any host, also
 // on several at the same time with the same list. It waits until all members have answered, and this host has
 // its replica if it is a member. If the group exists already, Create only waits for the replica.
+//
+// Only Found creates a group with a single member, unless that host has Config.InMemory.
 func (h *Host) Create(ctx context.Context, group uint64, members []string) (*Group, error) {
 	list := memberList(members)
 	if len(list) == 0 {
 		return nil, errors.New("a group needs members")
 	}
+	if err := h.checkNotAlone(group, list); err != nil {
+		return nil, notCreated(group, err)
+	}
+	return h.create(ctx, group, list)
+}
+
+// Found creates a group whose only member is this host. Group.Change adds further members later.
+//
+// Call it once, at an administrator's request, and never at each start: a host that has lost its directory
+// would create a second group, which acknowledges commands that the first group never gets. To reveal such a
+// program at its first restart, Found fails if the host has the group.
+func (h *Host) Found(ctx context.Context, group uint64) (*Group, error) {
+	if h.Group(group).hasReplica() {
+		return nil, errors.Errorf("group %d exists on this host. Call Found only once; later starts use Open or Host.Group",
+			group)
+	}
+	return h.create(ctx, group, []string{h.cfg.Addr})
+}
+
+// checkNotAlone returns an error if this host would found a group alone. With several members, the others
+// notice that a founder has lost its directory.
+func (h *Host) checkNotAlone(group uint64, members []string) error {
+	if len(members) > 1 || members[0] != h.cfg.Addr || h.cfg.InMemory || h.Group(group).hasReplica() {
+		return nil
+	}
+	return status.Errorf(codes.FailedPrecondition, "%s does not have the group, and is its only listed member. If the "+
+		"group is new, call Found once on that host. If the host has lost its directory or was removed, start it without "+
+		"a list of members, and call Group.Change on a member", h.cfg.Addr)
+}
+
+// create is Create for a sorted list.
+func (h *Host) create(ctx context.Context, group uint64, list []string) (*Group, error) {
 	h.mu.Lock()
 	h.hints = list
 	h.mu.Unlock()
@@ -190,6 +224,9 @@ func (h *Host) answerCreate(ctx context.Context, body []byte) ([]byte, error) {
 	}
 	if len(in.Members) == 0 || founderOf(in.Group, in.Members) != h.cfg.Addr || !h.accepts(in.Group) {
 		return nil, status.Errorf(codes.FailedPrecondition, "the host at %s does not create group %d", h.cfg.Addr, in.Group)
+	}
+	if err := h.checkNotAlone(in.Group, in.Members); err != nil {
+		return nil, err
 	}
 	c, err := h.expect(in.Group, in.Members, in.From)
 	if err != nil {

@@ -52,7 +52,7 @@ func (r *rig) startWith(addr string, m replica.StateMachine) *replica.Group {
 
 // alone starts a host that founds group 1, or has it already, and applies commands.
 func (r *rig) alone(m replica.StateMachine, commands ...string) *replica.Group {
-	g, err := r.startWith("a:1", m).Host().Create(r.ctx, 1, []string{"a:1"})
+	g, err := r.startWith("a:1", m).Host().CreateOrFound(r.ctx, 1, []string{"a:1"})
 	require.NoError(r.t, err)
 	for _, c := range commands {
 		_, err := g.Apply(r.ctx, []byte(c))

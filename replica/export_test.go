@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/raftstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/proto/recovery"
 )
@@ -26,10 +27,21 @@ func StartInBubble(c Config) (*Host, error) {
 	return start(c, 0, virtualClock)
 }
 
-// OpenInBubble is like Open, in virtual time and without sockets.
+// OpenInBubble is like OpenOrFound, in virtual time and without sockets.
 func OpenInBubble(dir, addr string, members []string, m StateMachine) (*Group, error) {
 	c := Config{Dir: dir, Addr: addr, Network: sharedNetwork, New: func(uint64) StateMachine { return m }}
-	return open(c, members, virtualClock)
+	return open(c, members, virtualClock, (*Host).CreateOrFound)
+}
+
+// OpenOrFound is Open, which also founds a group of one.
+func OpenOrFound(dir, addr string, members []string, m StateMachine) (*Group, error) {
+	c := Config{Dir: dir, Addr: addr, New: func(uint64) StateMachine { return m }}
+	return open(c, members, raftstore.Boottime, (*Host).CreateOrFound)
+}
+
+// CreateOrFound is Create, which also founds a group of one.
+func (h *Host) CreateOrFound(ctx context.Context, group uint64, members []string) (*Group, error) {
+	return h.create(ctx, group, memberList(members))
 }
 
 // Asleep reports whether the replica on this host hibernates.

@@ -19,9 +19,9 @@ import (
 	"github.com/shoal-kv/shoal/replica/internal/machine"
 )
 
-// A host that founded a group alone usually starts with the same list of members later, when the group has
-// grown. If it has lost its replica by then, it must not found a second group with the same number, which
-// would acknowledge commands beside the first one.
+// An administrator may repeat Host.Found by mistake on the host that has founded a group, after the group has
+// grown. If the host has lost its replica by then, it must not found a second group with the same
+// number, which would acknowledge commands beside the first one.
 //
 //   - A host that was removed has a tombstone. It founds the group again only if the first one was deleted.
 //   - A host that was wiped knows nothing, and founds a group. But its former directory is still a member of

@@ -44,14 +44,14 @@ func useStores(t *testing.T, c *replica.Config) {
 // openHost is replica.Open, with the stores that storesVariable selects.
 func openHost(t *testing.T, dir string, members []string, m replica.StateMachine) (*replica.Group, error) {
 	if os.Getenv(storesVariable) == "" {
-		return replica.Open(dir, members[0], members, m)
+		return replica.OpenOrFound(dir, members[0], members, m)
 	}
 	c := replica.Config{Dir: dir, Addr: members[0], New: func(uint64) replica.StateMachine { return m }}
 	c.SnapshotBytes = 1
 	useStores(t, &c)
 	h, err := replica.Start(c)
 	require.NoError(t, err)
-	return h.Create(t.Context(), 1, members)
+	return h.CreateOrFound(t.Context(), 1, members)
 }
 
 // runHost is a host in a process of its own, with clients that append different words. It prints how each

@@ -61,7 +61,7 @@ func runNoise(t *testing.T, args []string, bytes int64) {
 	require.NoError(t, err)
 	g := h.Group(1)
 	if args[1] == args[2] {
-		_, err = h.Create(ctx, 1, args[2:])
+		_, err = h.Found(ctx, 1)
 		require.NoError(t, err)
 		_, err = g.Apply(ctx, binary.BigEndian.AppendUint64(nil, uint64(bytes)))
 		require.NoError(t, err)

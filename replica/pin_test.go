@@ -13,7 +13,7 @@ import (
 func TestAHostWithoutItsDirectoryFails(t *testing.T) {
 	t.Parallel()
 	dir, addrs := t.TempDir(), addresses(t, 1)
-	g, err := replica.Open(dir, addrs[0], addrs, replica.JSON(new(list)))
+	g, err := replica.Found(dir, addrs[0], replica.JSON(new(list)))
 	require.NoError(t, err)
 	defer func() { _ = g.Close() }() // it has failed
 	log := filepath.Join(dir, "raft-log")

@@ -125,7 +125,7 @@ func (r *rig) found(addrs ...string) (all []member) {
 		all = append(all, r.start(addr))
 	}
 	for _, m := range all {
-		_, err := m.Host().Create(r.ctx, 1, addrs)
+		_, err := m.Host().CreateOrFound(r.ctx, 1, addrs)
 		require.NoError(r.t, err)
 	}
 	return all

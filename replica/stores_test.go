@@ -174,7 +174,7 @@ func (r *rig) foundOn(change func(*replica.Config), others ...member) member {
 	for _, o := range others {
 		addrs = append(addrs, o.addr)
 	}
-	_, err := m.Host().Create(r.ctx, 1, addrs)
+	_, err := m.Host().CreateOrFound(r.ctx, 1, addrs)
 	require.NoError(r.t, err)
 	return m
 }

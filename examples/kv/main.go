@@ -1,6 +1,6 @@
 // Command kv keeps keys on several hosts, and serves them over HTTP.
 //
-//	kv -id node0 ~/node0
+//	kv -id node0 -found ~/node0    # later starts omit -found
 //	kv -id node1 -haddr localhost:11001 -raddr localhost:12001 -join :11000 ~/node1
 //	kv -id node2 -haddr localhost:11002 -raddr localhost:12002 -join :11000 ~/node2
 //
@@ -77,6 +77,7 @@ func main() {
 	flag.StringVar(&self.HTTP, "haddr", "localhost:11000", "address for HTTP")
 	flag.StringVar(&self.Addr, "raddr", "localhost:12000", "address for the other hosts")
 	flag.StringVar(&join, "join", "", "HTTP address of a member, which adds this host")
+	found := flag.Bool("found", false, "create the group; only for the first start of the first host")
 	redirect := flag.Bool("redirect", false, "redirect writes to the leader instead of passing them on")
 	flag.Usage = func() {
 		fmt.Fprintln(os.Stderr, "usage: kv [flags] directory")
@@ -87,7 +88,7 @@ func main() {
 		flag.Usage()
 		os.Exit(2)
 	}
-	s, err := open(flag.Arg(0), self, join)
+	s, err := open(flag.Arg(0), self, *found, join)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -102,18 +103,23 @@ type server struct {
 }
 
 // open starts this host. A new one founds a group, or asks the host at join to add it.
-func open(dir string, self node, join string) (*server, error) {
+func open(dir string, self node, found bool, join string) (*server, error) {
 	if self.ID == "" {
 		self.ID = self.Addr
 	}
-	members := []string{self.Addr}
+	members := []string{self.Addr} // without a replica, Open then fails instead of waiting
 	if join != "" {
 		members = nil
 		go askToJoin(self, join)
 	}
 	s := &server{state: new(state)}
 	var err error
-	if s.Group, err = replica.Open(dir, self.Addr, members, replica.JSON(s.state)); err != nil {
+	if found {
+		s.Group, err = replica.Found(dir, self.Addr, replica.JSON(s.state))
+	} else {
+		s.Group, err = replica.Open(dir, self.Addr, members, replica.JSON(s.state))
+	}
+	if err != nil {
 		return nil, err
 	}
 	go func() { // without a majority this waits

@@ -27,7 +27,7 @@ func TestKeys(t *testing.T) {
 		if len(urls) > 0 {
 			join = strings.TrimPrefix(urls[0], "http://")
 		}
-		s, err := open(filepath.Join(t.TempDir(), id), self, join)
+		s, err := open(filepath.Join(t.TempDir(), id), self, join == "", join)
 		if err != nil {
 			t.Fatal(err)
 		}

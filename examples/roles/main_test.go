@@ -17,7 +17,7 @@ func TestRoles(t *testing.T) {
 	}
 	addr := l.Addr().String()
 	l.Close()
-	g, err := replica.Open(t.TempDir(), addr, []string{addr}, replica.JSON(new(nothing)))
+	g, err := replica.Found(t.TempDir(), addr, replica.JSON(new(nothing)))
 	if err != nil {
 		t.Fatal(err)
 	}
