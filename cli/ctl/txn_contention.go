@@ -34,8 +34,7 @@ A conflict makes a transaction run again or fail. A wait is a request that has
 waited for another transaction at the key, or has found the key locked. The
 times are those in the stores' queues, without the pauses of clients.
 
-Each store reports its 16 worst keys every ten seconds. A store with
-security.redact-info-log = "on" names only their regions.`,
+Each store reports its 16 worst keys every ten seconds.`,
 		Example: `  shoal ctl txn contention
   shoal ctl txn contention --keyspace shop --limit 50 -o json`,
 		Args:              cobra.NoArgs,

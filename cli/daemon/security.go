@@ -28,7 +28,7 @@ type Security struct {
 // NewSecurity returns the default keys, with these files.
 func NewSecurity(f rpc.Files) Security {
 	return Security{
-		CACertPath: f.CA, CertPath: f.Cert, KeyPath: f.Key, AllowedHosts: []string{}, RedactInfoLog: log.ShowData,
+		CACertPath: f.CA, CertPath: f.Cert, KeyPath: f.Key, AllowedHosts: []string{}, RedactInfoLog: log.HideData,
 	}
 }
 

@@ -43,7 +43,7 @@ func TestTheLogIsRedacted(t *testing.T) {
 	defer taken.Close()
 	addr := taken.Listener.Addr().String()
 	file, logFile := filepath.Join(t.TempDir(), "config.toml"), filepath.Join(t.TempDir(), "key 6162.log")
-	require.NoError(t, os.WriteFile(file, []byte("[security]\nredact-info-log = true\n"), 0o600))
+	require.NoError(t, os.WriteFile(file, []byte("[security]\n"), 0o600))
 	cmd := Command()
 	cmd.SilenceErrors, cmd.SilenceUsage = true, true
 	cmd.SetArgs([]string{"--config", file, "--log-file", logFile, "--addr", addr, "--pd", addr, "--data-dir", t.TempDir()})

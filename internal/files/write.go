@@ -51,8 +51,8 @@ func Replace(name string, perm os.FileMode, write func(w io.Writer) error) (err 
 	return SyncDir(filepath.Dir(name))
 }
 
-// MakePrivateDir is MakeDir for users' data. It also closes an existing directory to other users, so the modes
-// of the files in it do not matter. The directory must belong to this program alone.
+// MakePrivateDir is MakeDir for users' data. It also closes an existing directory to other users, so the
+// modes of the files in it do not matter. The directory must belong to this program alone.
 func MakePrivateDir(dir string) error {
 	const private, others = 0o700, 0o007
 	if err := MakeDir(dir, private); err != nil {

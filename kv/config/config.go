@@ -67,7 +67,7 @@ func Default() *Config {
 		Split:       defaultSplit(),
 		CDC:         defaultCDC(),
 		Security: Security{
-			CertAllowedCN: []string{}, MemberNames: []string{}, AllowedHosts: []string{}, RedactInfoLog: log.ShowData,
+			CertAllowedCN: []string{}, MemberNames: []string{}, AllowedHosts: []string{}, RedactInfoLog: log.HideData,
 			CertName:   []string{"cn"},
 			Encryption: encryption.Default(),
 		},

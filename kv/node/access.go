@@ -80,7 +80,7 @@ func (n *Node) followAccess(c *registration.Cluster) {
 func (n *Node) access() server.Access {
 	return server.Access{
 		Security: n.identity.security, Rules: n.grants.rules.Load, Refusals: &n.grants.refusals, Trail: n.grants.trail,
-		Logger: n.logger, RedactsKeys: n.cfg.Security.RedactInfoLog == log.HideData,
+		Logger: n.logger,
 	}
 }
 

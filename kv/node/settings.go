@@ -176,8 +176,8 @@ func (n *Node) Reload(read *config.Config) error {
 	return n.takeOver(next, level)
 }
 
-// ResizeMemory fits memory-usage-limit, the cache and the limit of the Go runtime to a size. The store must be
-// alone in its process. Queues and memtables keep their sizes until the next start.
+// ResizeMemory fits memory-usage-limit, the cache and the limit of the Go runtime to a size. The store must
+// be alone in its process. Queues and memtables keep their sizes until the next start.
 func (n *Node) ResizeMemory(size config.Size) error {
 	s := &n.settings
 	s.mu.Lock()
@@ -193,7 +193,9 @@ func (n *Node) ResizeMemory(size config.Size) error {
 	}
 	s.given = given
 	debug.SetMemoryLimit(int64(given.MemoryUsageLimit))
-	return n.takeOver(next, false)
+	err = n.takeOver(next, false)
+	n.memory.limit.Store(memoryLimit(next))
+	return err
 }
 
 // takeOver passes a valid configuration to the parts of the store. If level is false, it does not change the
@@ -256,8 +258,6 @@ func (n *Node) apply(next, before *config.Config) {
 	}
 	if to.cache != from.cache && len(n.engines.pebbles) > 0 {
 		n.engines.pebbles[0].ResizeCache(int64(to.cache)) // the data engine's
-	}
-	if to.cache != from.cache || next.MemoryUsageLimit != before.MemoryUsageLimit {
 		n.memory.limit.Store(memoryLimit(next))
 	}
 }

@@ -27,8 +27,6 @@ type Access struct {
 	// Trail records them, too, and the requests that copy, load or delete whole ranges. It may be nil.
 	Trail  *audit.Trail
 	Logger *zap.Logger
-	// RedactsKeys keeps users' keys out of Activity.
-	RedactsKeys bool
 }
 
 // rules returns the present rules, or nil if nothing is checked.

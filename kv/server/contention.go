@@ -18,9 +18,6 @@ const trackedKeys = 1024
 // contention counts conflicts and waits by key, for `shoal ctl txn contention` and the dashboard. A request
 // without either does not touch it.
 type contention struct {
-	// redacts is set if no key may leave the store.
-	redacts bool
-
 	mu   sync.Mutex
 	keys registration.Contention
 	// queued has, by ticket, how long the transactions in the queues of hot keys have waited so far.
@@ -93,14 +90,12 @@ func (c *contention) extendWait(ticket uint64, waited time.Duration, continues b
 // add adds counts to a key of a request. A full table keeps its worst quarter, so that many keys with one
 // conflict each cannot displace a hot key.
 func (c *contention) add(r *received, key []byte, k registration.ContendedKey) {
-	k.Keyspace, k.Region, k.Redacted = r.keyspaceOf(key), r.task.Target.RegionID, c.redacts
+	k.Keyspace, k.Region = r.keyspaceOf(key), r.task.Target.RegionID
 	if k.Keyspace != usage.NoKeyspace {
 		key = keyspace.TrimPrefix(key)
 	}
-	if !c.redacts {
-		k.Key = key[:min(len(key), registration.MaxContendedKey)]
-		k.Truncated = len(k.Key) < len(key)
-	}
+	k.Key = key[:min(len(key), registration.MaxContendedKey)]
+	k.Truncated = len(k.Key) < len(key)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.keys.Len() >= trackedKeys {

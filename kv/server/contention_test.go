@@ -59,32 +59,25 @@ func TestEachObserverSeesAWaitForAHotKey(t *testing.T) {
 }
 
 func TestConflictsAndLocksCountForTheirKeys(t *testing.T) {
-	for _, redacts := range []bool{false, true} {
-		g, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{Access: Access{RedactsKeys: redacts}})
-		c, kv := newBatchClient(t, conn), tikvpb.NewTikvClient(conn)
-		c.ask(prewriteCmd("changed", 20), prewriteCmd("locked", 22))
-		c.ask(commitCmd("changed", 20, 21))
-		require.Empty(t, g.server.Activity().Contended)
+	g, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{})
+	c, kv := newBatchClient(t, conn), tikvpb.NewTikvClient(conn)
+	c.ask(prewriteCmd("changed", 20), prewriteCmd("locked", 22))
+	c.ask(commitCmd("changed", 20, 21))
+	require.Empty(t, g.server.Activity().Contended)
 
-		c.ask(prewriteCmd("changed", 10))
-		read := [][]byte{[]byte("calm"), []byte("changed")}
-		_, err := kv.RawCoprocessor(t.Context(), atomicOf(atomicpb.Request{Start: 11, ReadAt: 11, CommitAt: 25, Keys: read}))
-		require.NoError(t, err)
-		require.EqualValues(t, 1, g.server.metrics.commands[kvValidate].Load())
-		_, err = kv.KvGet(t.Context(), &kvrpcpb.GetRequest{Key: []byte("locked"), Version: 30})
-		require.NoError(t, err)
+	c.ask(prewriteCmd("changed", 10))
+	read := [][]byte{[]byte("calm"), []byte("changed")}
+	_, err := kv.RawCoprocessor(t.Context(), atomicOf(atomicpb.Request{Start: 11, ReadAt: 11, CommitAt: 25, Keys: read}))
+	require.NoError(t, err)
+	require.EqualValues(t, 1, g.server.metrics.commands[kvValidate].Load())
+	_, err = kv.KvGet(t.Context(), &kvrpcpb.GetRequest{Key: []byte("locked"), Version: 30})
+	require.NoError(t, err)
 
-		var got []string
-		for _, k := range g.server.Activity().Contended {
-			require.Equal(t, redacts, k.Redacted)
-			got = append(got, fmt.Sprintf("%s: %d conflicts, %d waits", k.Key, k.Conflicts, k.Waits))
-		}
-		want := []string{"changed: 2 conflicts, 0 waits", "locked: 0 conflicts, 1 waits"}
-		if redacts {
-			want = []string{": 2 conflicts, 1 waits"}
-		}
-		require.ElementsMatch(t, want, got)
+	var got []string
+	for _, k := range g.server.Activity().Contended {
+		got = append(got, fmt.Sprintf("%s: %d conflicts, %d waits", k.Key, k.Conflicts, k.Waits))
 	}
+	require.ElementsMatch(t, []string{"changed: 2 conflicts, 0 waits", "locked: 0 conflicts, 1 waits"}, got)
 }
 
 func TestManyKeysDoNotDisplaceAHotKey(t *testing.T) {

@@ -20,10 +20,11 @@ import (
 )
 
 // T7, T20, T29, T30, T34, T37: one executor leads three regions. Requests, snapshots, writes, answers of the
-// scheduler and changes of leadership happen in random order. What a reader has seen never changes afterwards.
+// scheduler and changes of leadership happen in random order. What a reader has seen never changes
+// afterwards.
 //
-// The simulator orders events by realistic delays, so an answer of the scheduler is seldom slower than a whole
-// transaction. Here each pending event is equally likely to be next.
+// The simulator orders events by realistic delays, so an answer of the scheduler is seldom slower than a
+// whole transaction. Here each pending event is equally likely to be next.
 func TestInterleavingsKeepEverySnapshot(t *testing.T) {
 	for seed := range size.Pick[uint64](200, 20_000) {
 		w := newShuffle(t, seed)

@@ -12,8 +12,8 @@
 // in the change's own entry would be too early: a backup could get a later one, and read the region before
 // the entry is applied. Until the second step, every new feed reports the gap.
 //
-// The deletions that gc has removed are gaps too. No feed reaches back to them, but a client that writes a row
-// late must know whether its key may have been deleted meanwhile (package spool).
+// The deletions that gc has removed are gaps too. No feed reaches back to them, but a client that writes a
+// row late must know whether its key may have been deleted meanwhile (package spool).
 //
 // Gaps need no feature level: an earlier build ignores their keys, their timestamps in the log, and their
 // field in a snapshot. It records none, so clients ask stores whether they report gaps (Metadata), and a

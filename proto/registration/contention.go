@@ -24,7 +24,7 @@ type ContendedKey struct {
 	// Key is the user's key, without the keyspace's prefix. Truncated is set if it is only the beginning.
 	Key       []byte `json:"key,omitempty"`
 	Truncated bool   `json:"truncated,omitempty"`
-	// Redacted is set if the store hides keys. The counts are then those of the whole region.
+	// Redacted is set by a store of release 0.7.0 that hides keys. The counts are then those of the region.
 	Redacted bool   `json:"redacted,omitempty"`
 	Region   uint64 `json:"region"`
 	// Conflicts counts write conflicts and deadlocks. Waits counts the requests that have waited for the key or

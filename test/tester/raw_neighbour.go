@@ -13,8 +13,8 @@ import (
 )
 
 // rawNeighbour writes and reads raw keys through the gateway, with the names of the programs' keys. Its
-// history must be linearizable. So a put that the gateway repeats after another thread's put is a failure, and
-// so is a value of a transaction.
+// history must be linearizable. So a put that the gateway repeats after another thread's put is a failure,
+// and so is a value of a transaction.
 type rawNeighbour struct {
 	*run
 	driver *httpDriver

@@ -94,7 +94,6 @@ func (s *secrets) config() string {
 	text := fmt.Sprintf(`
 [security]
 member-names = ["member"]
-redact-info-log = "on"
 [security.encryption]
 data-encryption-method = "aes256-ctr"
 data-key-rotation-period = "1m"
