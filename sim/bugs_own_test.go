@@ -4,6 +4,14 @@ package sim
 // need rare schedules are in the packages keyclient (bugs_test.go) and txn (kv_atomic_bugs_test.go).
 var ownBugs = []bug{
 	{
+		name: "late-timestamp-serves-later-writers", pitfall: "late answers", file: "kv/request/fetch_timestamp.go",
+		old: `			x.prove(t, answer)`, broken: `			x.prove(t, fetchedTimestamp{x.memory.marks.requested, ts})`,
+		also: &bug{
+			file: "kv/request/fetch_timestamp.go",
+			old:  "	x.asked = make(map[uint64]leadership)\n", broken: "	x.asked, x.fetching = make(map[uint64]leadership), false\n",
+		},
+	},
+	{
 		name: "own-absent-key-is-not-recorded", pitfall: "T30", file: "client/keyclient/txn.go",
 		old:    "			rows[i], stored = stored[0], stored[1:]\n",
 		broken: "			rows[i], stored = stored[0], stored[1:]\n			if rows[i].Value == nil {\n				delete(t.keys, string(rows[i].Key))\n			}\n",

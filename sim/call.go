@@ -42,7 +42,7 @@ func (c *Cluster) call(from, to *world.Process, patience time.Duration, serve fu
 				c.w.Trace.Add(world.Reply, to, b)
 			}
 			c.net.Send(to, from, func() {
-				if delay := c.answers.delay(c.answersOf(to)); delay > 0 {
+				if delay := c.answers.delay(c.kindOfAnswer(to, from)); delay > 0 {
 					from.After(delay, func() { end(resp) })
 				} else {
 					end(resp)

@@ -47,6 +47,8 @@ type Config struct {
 	HotKeys bool
 	// Careless makes most transactions careless (txn_careless.go), and lets them all use the same few keys.
 	Careless bool
+	// Crowded makes most clients change single keys, with the own client (setCrowded).
+	Crowded bool
 	// OwnClient is the share of the transactions that use Shoal's own client (own_client.go).
 	OwnClient float64
 	// Watched adds a client that follows all changes of transactions.

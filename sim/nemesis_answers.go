@@ -16,8 +16,10 @@ import (
 
 // These are the kinds of answers.
 const (
-	schedulerAnswers = "scheduler"
-	storeAnswers     = "store"
+	// The scheduler's answers to stores are a kind of their own, because only a client that is in time can
+	// overtake them.
+	schedulerToStores, schedulerToClients = "scheduler-to-stores", "scheduler-to-clients"
+	storeAnswers                          = "store"
 	// diskReads are the reads of a command in its snapshot. The nemesis stall delays the disk's writes.
 	diskReads = "read"
 	// writeOutcomes are raft's answers to the executor.
@@ -35,10 +37,14 @@ func answerNemeses() []nemesis {
 }
 
 func drawAnswers(d *draft) Step {
-	return Step{
-		How:    pick(d.rng, schedulerAnswers, schedulerAnswers, storeAnswers, diskReads, writeOutcomes),
-		Amount: d.between(10*time.Millisecond, 2*time.Second).Seconds(), For: d.between(5*time.Second, 30*time.Second),
+	s := Step{
+		How:    pick(d.rng, schedulerToStores, schedulerToClients, storeAnswers, diskReads, writeOutcomes),
+		Amount: d.errorUpTo(2 * time.Second).Seconds(), For: d.between(5*time.Second, 30*time.Second),
 	}
+	if d.cfg.Crowded && world.Chance(d.rng, 0.7) { // late answers of the other kinds would disperse the crowd
+		s.How, s.Amount = schedulerToStores, d.between(20*time.Millisecond, 500*time.Millisecond).Seconds()
+	}
+	return s
 }
 
 func doAnswers(c *Cluster, s Step) (func(), bool) {
@@ -63,10 +69,13 @@ func (f *front) after(delay time.Duration, deliver func()) {
 	f.s.p.After(delay, func() { deliver(); f.s.pump() })
 }
 
-// answersOf returns the kind of a server's answers.
-func (c *Cluster) answersOf(server *world.Process) string {
-	if slices.ContainsFunc(c.sched.members, func(s *scheduler) bool { return s.p == server }) {
-		return schedulerAnswers
+// kindOfAnswer returns the kind of a server's answers to a caller.
+func (c *Cluster) kindOfAnswer(server, caller *world.Process) string {
+	switch {
+	case !slices.ContainsFunc(c.sched.members, func(s *scheduler) bool { return s.p == server }):
+		return storeAnswers
+	case slices.ContainsFunc(c.stores, func(s *store) bool { return s.p == caller }):
+		return schedulerToStores
 	}
-	return storeAnswers
+	return schedulerToClients
 }

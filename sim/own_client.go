@@ -100,11 +100,32 @@ func (x *ownTxn) mayBeOvertaken() {
 		x.cl.overtake(x.ctx, []byte(key))
 		return
 	}
+	x.letYoungerRead([]byte(key))
+}
+
+// letYoungerRead reads a key in a new transaction.
+func (x *ownTxn) letYoungerRead(key []byte) {
 	reader := x.cl.beginOwn(x.ctx)
 	if reader.err == nil {
-		reader.get([]byte(key))
+		reader.get(key)
 	}
 	reader.commit(false)
+}
+
+// changeOneRegister reads and writes the first register of a group, which a younger transaction reads too. It
+// leaves no lock, so many of its kind run in a short time, and the store must choose each commit timestamp
+// (T7).
+func (x *ownTxn) changeOneRegister() {
+	key := pick(x.cl.rng, x.cl.allRegisters()...).keys[0]
+	x.get(key)
+	if x.err == nil {
+		x.letYoungerRead(key)
+		x.putRegister(key)
+	}
+}
+
+func (cl *client) allRegisters() []*group {
+	return slices.DeleteFunc(slices.Clone(cl.keys.groups), func(g *group) bool { return g.use() != registers })
 }
 
 func (x *ownTxn) prefix() []byte { return x.cl.own().Bounds().Start }
@@ -240,7 +261,7 @@ const spreads = 0.3
 // spread changes registers all over the keys, and reads no others. So it needs no validation, like a transfer
 // between regions.
 func (x *ownTxn) spread() {
-	groups := slices.DeleteFunc(slices.Clone(x.cl.keys.groups), func(g *group) bool { return g.use() != registers })
+	groups := x.cl.allRegisters()
 	for n := 2 + x.cl.rng.IntN(2); n > 0; n-- {
 		key := pick(x.cl.rng, groups...).keys[x.cl.rng.IntN(groupKeys)]
 		if world.Chance(x.cl.rng, 0.7) {

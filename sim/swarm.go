@@ -53,15 +53,29 @@ func Draw(seed uint64) Config {
 	if seed%kindSeeds == kindSeeds-1 {
 		cfg.SetChangesKind()
 	}
+	if seed%crowdedSeeds == crowdedSeeds-2 {
+		cfg.setCrowded()
+	}
 	return cfg
 }
 
-// kindSeeds is the distance between two seeds whose clusters change their kind of data.
-const kindSeeds = 50
+// kindSeeds is the distance between two seeds whose clusters change their kind of data, and crowdedSeeds that
+// between two crowded ones.
+const kindSeeds, crowdedSeeds = 50, 10
+
+// setCrowded lets many transactions overlap while answers are late, and while regions split and change their
+// leaders. In other runs, a store seldom has transactions of several regions that wait for the same answer.
+func (c *Config) setCrowded() {
+	c.SetOwnClient()
+	c.Duration /= 3 // it has many more transactions in a second
+	c.Crowded, c.Clients, c.Machine.Split = true, 16, machine.SplitLimits{}
+	c.Faults["answers"], c.Faults["transfer"], c.Faults["split"] = 2, 10, 3
+}
 
 // SetTxn chooses between transactions and raw keys, and draws the settings that only one of them has.
 func (c *Config) SetTxn(txn bool) {
 	c.Txn, c.VersionLife, c.TTL, c.Watched, c.LocksInMemory = txn, 0, false, false, 0
+	c.Crowded = false
 	c.ChangesKind, c.HotKeys = false, txn && pick(world.Stream(c.Seed, "swarm/hot"), false, false, false, true)
 	c.Keyspaces = pick(world.Stream(c.Seed, "swarm/keyspaces"), false, false, true)
 	if c.OwnClient = 0; txn {
@@ -241,6 +255,9 @@ func (c Config) String() string {
 	}
 	if c.Keyspaces {
 		fmt.Fprintf(&b, " grants=%t tenant=%t", c.Grants, c.hasTenant())
+	}
+	if c.Crowded {
+		b.WriteString(" crowded=true")
 	}
 	if c.ChangesKind {
 		b.WriteString(" changeskind=true")

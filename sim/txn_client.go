@@ -112,6 +112,9 @@ func (cl *client) transact() {
 		if share := cl.c.cfg.OwnClient; share > 0 && world.Chance(cl.rng, share) {
 			transact = t.transactOwn
 		}
+		if cl.c.cfg.Crowded && cl.id%4 != 0 { // the usual transactions spend most of their time in pauses
+			transact = func() bool { return t.attemptOwn((*ownTxn).changeOneRegister) }
+		}
 		if decided := transact(); decided {
 			counts.Answered++
 		} else {
