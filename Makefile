@@ -68,9 +68,8 @@ clean: ## removes bin/
 GOTEST = go test
 TEST   = $(GOTEST) $(QUICK) -vet=off -timeout 20m $(FLAGS)
 
-# Property tests draw the same cases in each run of the tiers that have no second try. RAPID_SEED=0 draws new ones, as the
-# other tiers do.
-test test-race: export RAPID_SEED ?= 1
+# Property tests draw the same cases in each run of these tiers. RAPID_SEED=0 draws new ones, as the other tiers do.
+test test-race test-e2e: export RAPID_SEED ?= 1
 
 # Many tests wait for elections, so three packages more than there are cores keep them busy. Most have a small heap and
 # much garbage, so GOGC saves them time, too.
@@ -79,9 +78,8 @@ test: ## before each commit: unit tests, the course, and samples of the simulato
 	$(TEST) -p $$(($$(getconf _NPROCESSORS_ONLN) + 3)) ./...
 
 # These tests wait for timeouts much of their time, so four packages share the cores.
-# The test cache does not know that a test depends on the binary, so these tests always run. .ci/gotest reads RETRY.
+# The test cache does not know that a test depends on the binary, so these tests always run.
 test-e2e test-clients test-sdk test-long: export SHOAL_BIN = $(CURDIR)/bin/shoal
-test-e2e test-clients test-sdk: export RETRY = 1
 test-e2e: build ## real processes under faults, earlier releases, the manual's recipes, a browser
 	tools/tier.sh e2e $(TEST) -count=1 -p 4
 	cd examples && $(OTHER) $(TEST) -count=1 ./...

@@ -74,6 +74,7 @@ func (s Setup) Start(t testing.TB, bin string) *Cluster {
 	require.NoError(t, err)
 	c := &Cluster{t: t, logs: t.TempDir(), setup: s, security: security, http: security.HTTPClient()}
 	c.Dir = cmp.Or(s.Dir, c.logs)
+	t.Cleanup(c.keepAfterFailure) // it runs after the processes have ended, and before the directories are deleted
 	c.startSchedulers(bin)
 	for range s.Stores {
 		c.AddStore()
@@ -86,6 +87,21 @@ func (s Setup) Start(t testing.TB, bin string) *Cluster {
 		c.WaitWhole()
 	}
 	return c
+}
+
+// keepAfterFailure saves the logs and the data of a failed test, because another run may not fail.
+func (c *Cluster) keepAfterFailure() {
+	if !c.t.Failed() {
+		return
+	}
+	kept, err := os.MkdirTemp("", "shoal-failed-")
+	if err == nil {
+		err = os.Rename(c.logs, filepath.Join(kept, "cluster"))
+	}
+	if err == nil && c.Dir != c.logs {
+		err = os.CopyFS(filepath.Join(kept, "data"), os.DirFS(c.Dir)) // a later cluster of the test may use it
+	}
+	c.t.Logf("%s has the cluster's logs and data (error: %v)", kept, err)
 }
 
 // AddStore starts one more store, with flags in addition to those of the setup. It does not wait.
