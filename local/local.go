@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/pingcap/errors"
+	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -385,7 +386,8 @@ func (c *Cluster) WaitWhole(ctx context.Context) error {
 	want := min(c.opts.Scheduler.MaxReplicas, c.opts.Stores)
 	for {
 		regions, err := c.stores[0].scheduler.ScanRegions(ctx, nil, nil, 1)
-		if err == nil && len(regions) == 1 && len(regions[0].Meta.Peers) == want && len(regions[0].Pending) == 0 {
+		if err == nil && len(regions) == 1 && len(regions[0].Meta.Peers) == want && len(regions[0].Pending) == 0 &&
+			!slices.ContainsFunc(regions[0].Meta.Peers, isNoVoter) {
 			return nil
 		}
 		select {
@@ -395,6 +397,10 @@ func (c *Cluster) WaitWhole(ctx context.Context) error {
 		}
 	}
 }
+
+// isNoVoter reports whether a replica is still joining. Until it votes, the loss of another one ends the
+// majority.
+func isNoVoter(p *metapb.Peer) bool { return p.Role != metapb.PeerRole_Voter }
 
 // Close stops the gateway, the stores, and then the schedulers that they report to. Data on disk stays.
 func (c *Cluster) Close() {
