@@ -182,6 +182,9 @@ func Draw(seed uint64, without ...string) Plan {
 	if g.on["bank"] {
 		g.addBank(&p, duration)
 	}
+	if g.on["late"] && g.on["faults"] && len(g.enabled("one-writer", "huge", "rate", "bank")) == 0 {
+		g.addOvertakers(&p, duration)
+	}
 	return p
 }
 
@@ -315,23 +318,7 @@ func (g *generator) events(s Shape, duration Micros) (events []Event) {
 		events, duration = append(events, e), duration-e.After-e.For
 	}
 	g.Shuffle(len(events), func(i, j int) { events[i], events[j] = events[j], events[i] })
-	if g.on["faults"] && g.on["late"] {
-		events = append(g.churn(), events...)
-	}
 	return events
-}
-
-// churn returns a series of splits, each of which shortens the region of a busy key. So late answers meet a
-// region that has changed since their requests.
-func (g *generator) churn() (splits []Event) {
-	for n := 10 + g.IntN(20); n > 0; n-- {
-		key := g.anyKey()
-		splits = append(splits, Event{
-			What: "split", After: g.micros(10*millisecond, 100*millisecond),
-			Key: Key(fmt.Sprintf("%s\x00%02d", string(key[:min(len(key), 100)]), n)),
-		})
-	}
-	return splits
 }
 
 func (g *generator) program(client string, duration Micros) Program {
