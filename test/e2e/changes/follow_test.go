@@ -50,7 +50,8 @@ func TestFollowInAKeyspace(t *testing.T) {
 	}
 	require.ErrorIs(t, watch.Follow(c.ctx, pd, watch.Options{Keyspace: "shop", Txn: true}, apply), errComplete)
 	require.Equal(t, want, got)
-	require.ErrorContains(t, watch.Follow(c.ctx, pd, watch.Options{}, apply), "Options.Keyspace must name")
+	err := watch.Follow(c.ctx, pd, watch.Options{AllKeyspaces: true}, apply)
+	require.ErrorContains(t, err, "Options.Keyspace must name")
 }
 
 // A copy whose backlog exceeds Options.Memory is read again, and then continues with changes. If the changes
