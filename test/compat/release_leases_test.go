@@ -117,13 +117,24 @@ func (c *cluster) heldLease() string {
 	return ""
 }
 
+// shopKeys lists the keys of the keyspace shop. An export would leave out those of leases.
+func (c *cluster) shopKeys() string {
+	var rows []json.RawMessage
+	c.ctlJSON(&rows, "kv", "scan", "--keyspace", "shop", "--txn")
+	var lines strings.Builder
+	for _, row := range rows {
+		lines.Write(row)
+	}
+	return listRows(c.t, lines.String())
+}
+
 // describeLeases lists the leases, the keys, and the remaining TTL of each key.
 func (c *cluster) describeLeases() string {
 	var w strings.Builder
 	for _, l := range c.leases() {
 		fmt.Fprintf(&w, "lease %+v\n", l)
 	}
-	w.WriteString(c.export("--keyspace", "shop", "--txn"))
+	w.WriteString(c.shopKeys())
 	for _, key := range []string{"locks/report", "session/expires", "session/permanent", "web/a", "web/permanent"} {
 		var ttl struct {
 			Seconds int64 `json:"ttl_seconds"`
@@ -150,7 +161,7 @@ func (c *cluster) useLeases() {
 "session/permanent" = "overwritten"
 "web/permanent" = "overwritten"
 `
-	c.wait("the lease's keys are deleted", func() bool { return c.export("--keyspace", "shop", "--txn") == left })
+	c.wait("the lease's keys are deleted", func() bool { return c.shopKeys() == left })
 	run(lock...)
 	c.wait("the overdue key has expired", func() bool {
 		out, err := c.ctl(bin, "kv", "export", "-", "--format", "ndjson", "--keyspace", "closed", "--txn")

@@ -142,7 +142,7 @@ func testTxnTTL(t *testing.T, c *process.Cluster, a api) {
 	require.Equal(t, []string{"t/extended=v", "t/permanent=v"}, rows)
 	out, err := c.Command("ctl", "kv", "export", "-", "--format", "csv").CombinedOutput()
 	require.NoError(t, err)
-	require.Contains(t, string(out), "permanent after an import")
+	require.Regexp(t, `(?s)t/extended,v,2\S+Z\nt/permanent,v,\n.*left out \d+ keys? of leases`, string(out))
 	require.NotContains(t, string(out), "shoal/lease")
 	complete := errors.New("the present values are complete")
 	require.Equal(t, complete, watch.Follow(t.Context(), []string{c.PD()}, watch.Options{}, func(b watch.Batch) error {
