@@ -35,7 +35,7 @@ func configMeanings() map[string]meaning {
 			"label in which replicas must differ, even if some are missing then",
 			"a name among location-labels, or nothing",
 		},
-		"strictly-match-label": {"refuse stores that lack one of the location-labels", yesOrNo},
+		"strictly-match-label": {"has no effect; it exists for the tools of PD", yesOrNo},
 
 		"enable-placement-rules":       {"replicas are placed by rules (`shoal ctl placement`)", "true"},
 		"enable-placement-rules-cache": {"accepted for other tools; nothing is remembered", "false"},
