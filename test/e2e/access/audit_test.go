@@ -114,7 +114,7 @@ func TestAuditTrailAndMonitor(t *testing.T) {
 	defer txn.Close()
 	_, err = txn.DeleteRange(t.Context(), []byte(mark+"a"), []byte(mark+"b"), 1)
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return c.Command("ctl", "access", "enforce").Run() == nil }, testTimeout,
+	require.Eventually(t, func() bool { return c.Command("ctl", "access", "enforce", "--force").Run() == nil }, testTimeout,
 		100*time.Millisecond)
 	require.Eventually(t, func() bool {
 		out, _ := c.Command("ctl", "health", "--security").CombinedOutput()
