@@ -3,6 +3,7 @@
 package sdk
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,6 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/test/testkit/process"
 	"github.com/shoal-kv/shoal/test/testkit/size"
 )
@@ -86,5 +89,21 @@ func TestEachCallWorksAtItsLimits(t *testing.T) {
 	all := target{cluster: c, urls: []string{g.url}, timeout: timeout}.inKeyspaces(t)
 	for i, e := range slices.Concat(atTheLongestKey(int64(began)), atTheLargestTransaction(int64(began))) {
 		all.expect(t, fmt.Sprintf("step %d (%s)", i, e.step.Op), e, 0)
+	}
+
+	// Only TiKV's clients can write a value above the limit of a transaction.
+	huge := strings.Repeat("v", 32<<20-64<<10)
+	for _, language := range languages {
+		client, err := rawclient.OpenTxnIn(t.Context(), language, c.PD(), rpc.Files{}, false)
+		require.NoError(t, err)
+		txn, err := client.Begin()
+		require.NoError(t, err)
+		require.NoError(t, errors.Join(txn.Set([]byte("huge"), []byte(huge)), txn.Commit(t.Context()), client.Close()))
+	}
+	for _, e := range []exchange{
+		is(view(getMany("huge", "other")), huge, "2"), is(scan("huge"), "huge="+huge),
+		is(deleteRange("huge")), is(watch("huge", int64(began)), huge, "absent"),
+	} {
+		all.expect(t, "a huge value: "+e.step.Op, e, 0)
 	}
 }

@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest import mock
 
-from test_client import OPTIONS, TLS, URL, connect, fill
+from test_client import TLS, TOKEN, URL, connect, fill
 
 import shoal
 from shoal import _gateways, _http, _locks, _runtime, _scope, _tasks, _threads
@@ -26,10 +26,10 @@ NOTICE: Answer = (200, [], b'{"status":"maintenance","timestamp":"1"}')
 NOT_FOUND: Answer = (404, [], b"<html>")
 # Limits each wait for something that must happen.
 LONG = 60
+# The proxies have no TLS, because a slow handshake would outlast the short timeouts of some tests.
+OPTIONS: dict[str, Any] = {"keyspace": "python", "token": TOKEN}
 EXPIRED = ssl.create_default_context(cafile=os.environ["SHOAL_CA"])
 EXPIRED.load_cert_chain(os.environ["SHOAL_EXPIRED_CERT"], os.environ["SHOAL_EXPIRED_KEY"])
-SERVER = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-SERVER.load_cert_chain(os.environ["SHOAL_CERT"], os.environ["SHOAL_KEY"])
 BEGIN_WITH_FIRST_URL = mock.patch("random.randrange", return_value=0)
 
 
@@ -67,8 +67,7 @@ class Proxy(http.server.ThreadingHTTPServer):
 
     def __init__(self, test: unittest.TestCase) -> None:
         super().__init__(("127.0.0.1", 0), Request)
-        self.socket = SERVER.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
-        self.url = f"https://127.0.0.1:{self.server_port}"
+        self.url = f"http://127.0.0.1:{self.server_port}"
         self.answer: Callable[[Request], Answer] = Request.forward
         self.holds: Callable[[Request], bool] = lambda _: False
         self.held: queue.Queue[Request] = queue.Queue()
@@ -108,8 +107,9 @@ class Blocking(unittest.TestCase):
     def test_an_address_without_a_gateway_is_left(self) -> None:
         self.proxy.answer = lambda _: NOT_FOUND
         self.assertRaisesRegex(shoal.InvalidError, "404", self.db.get, "absent")
+        urls = [self.proxy.url, Proxy(self).url]
         for _ in range(8):
-            with shoal.connect([self.proxy.url, URL], **OPTIONS) as db:
+            with shoal.connect(urls, **OPTIONS) as db:
                 self.assertIsNone(db.get("absent"))
 
     def test_a_silent_gateway_outlasts_no_timeout_and_fails_no_block(self) -> None:
@@ -150,7 +150,7 @@ class Blocking(unittest.TestCase):
 
     def test_a_large_commit_leaves_a_silent_gateway(self) -> None:
         self.proxy.holds = lambda r: "/atomic" in r.path
-        with BEGIN_WITH_FIRST_URL, shoal.connect([self.proxy.url, URL], **OPTIONS, timeout=5) as db:
+        with BEGIN_WITH_FIRST_URL, shoal.connect([self.proxy.url, Proxy(self).url], **OPTIONS, timeout=5) as db:
             db.put("large commit", bytes(200_000))
 
     def test_an_upload_may_use_all_of_its_timeout(self) -> None:
@@ -174,7 +174,7 @@ class Blocking(unittest.TestCase):
     def test_one_short_timeout_leaves_no_gateway(self) -> None:
         self.proxy.holds = lambda r: base64.b64encode(b"hasty") in r.body
         self.enterContext(mock.patch.object(_gateways, "time")).monotonic.return_value = 1.0
-        with BEGIN_WITH_FIRST_URL, shoal.connect([self.proxy.url, URL], **OPTIONS) as db:
+        with BEGIN_WITH_FIRST_URL, shoal.connect([self.proxy.url, Proxy(self).url], **OPTIONS) as db:
             self.assertRaises(shoal.UnavailableError, db.get, "hasty", timeout=0.05)
             self.proxy.answer = mock.Mock(wraps=Request.forward)
             db.get("patient")
@@ -182,7 +182,7 @@ class Blocking(unittest.TestCase):
 
     def test_calls_with_short_timeouts_leave_a_silent_gateway(self) -> None:
         self.proxy.holds = lambda _: True
-        with BEGIN_WITH_FIRST_URL, shoal.connect([self.proxy.url, URL], **OPTIONS) as db:
+        with BEGIN_WITH_FIRST_URL, shoal.connect([self.proxy.url, Proxy(self).url], **OPTIONS) as db:
             for _ in range(20):
                 with contextlib.suppress(shoal.UnavailableError):
                     db.get("hasty", timeout=0.6)
@@ -214,9 +214,9 @@ class Blocking(unittest.TestCase):
             self.assertRaisesRegex(shoal.DeniedError, "client's certificate", db.add_with_ttl, "late", 1, 60)
 
     def test_a_refusal_beside_an_outage_is_an_outage(self) -> None:
-        self.proxy.answer = lambda _: (503, [], b"down")
+        down = self.proxy.url.replace("http:", "https:")  # no handshake succeeds there
         for _ in range(8):  # either URL may get the last attempt
-            with shoal.connect([URL, self.proxy.url], tls=EXPIRED) as db:
+            with shoal.connect([URL, down], tls=EXPIRED) as db:
                 self.assertRaises(shoal.UnavailableError, db.get, "late", timeout=0.5)
 
     def test_the_timeout_does_not_hide_a_gateways_answer(self) -> None:
@@ -287,7 +287,7 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
     async def test_callers_that_cancel_leave_a_silent_gateway(self) -> None:
         self.proxy.holds = lambda _: True
         with BEGIN_WITH_FIRST_URL:
-            db = await self.enterAsyncContext(shoal.aio.connect([self.proxy.url, URL], **OPTIONS))
+            db = await self.enterAsyncContext(shoal.aio.connect([self.proxy.url, Proxy(self).url], **OPTIONS))
         for _ in range(20):
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(db.get("impatient"), 0.6)
@@ -299,7 +299,7 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
         clock = self.enterContext(mock.patch.object(_gateways, "time")).monotonic
         clock.return_value = 1.0
         with BEGIN_WITH_FIRST_URL:
-            db = await self.enterAsyncContext(shoal.aio.connect([self.proxy.url, URL], **OPTIONS))
+            db = await self.enterAsyncContext(shoal.aio.connect([self.proxy.url, Proxy(self).url], **OPTIONS))
         reads = [asyncio.create_task(db.get("burst")) for _ in range(20)]
         for _ in reads:
             await self.held()
@@ -327,8 +327,9 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
             (await _tasks.Tasks().connect("localhost", self.proxy.server_port, None, 3)).close()
 
     async def test_a_large_request_on_a_closed_connection_logs_nothing(self) -> None:
-        tasks = _tasks.Tasks()
-        server = self.enterContext(SERVER.wrap_socket(socket.create_server(("127.0.0.1", 0)), server_side=True))
+        tls, tasks = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), _tasks.Tasks()
+        tls.load_cert_chain(os.environ["SHOAL_CERT"], os.environ["SHOAL_KEY"])
+        server = self.enterContext(tls.wrap_socket(socket.create_server(("127.0.0.1", 0)), server_side=True))
         connecting = tasks.connect("127.0.0.1", server.getsockname()[1], TLS, LONG)
         connection, (peer, _) = await asyncio.gather(connecting, asyncio.to_thread(server.accept))
         peer.close()

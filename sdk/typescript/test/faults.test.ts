@@ -3,8 +3,7 @@
 import assert from "node:assert/strict";
 import { EventEmitter, getEventListeners, once } from "node:events";
 import { readFileSync } from "node:fs";
-import type { OutgoingHttpHeaders } from "node:http";
-import { createServer } from "node:https";
+import { createServer, type OutgoingHttpHeaders } from "node:http";
 import type { AddressInfo } from "node:net";
 import { buffer } from "node:stream/consumers";
 import { after, test, type TestContext } from "node:test";
@@ -12,8 +11,8 @@ import { Pool } from "undici";
 import * as shoal from "../src/index.js";
 
 const [url, ca] = [process.env.SHOAL_URL!, readFileSync(process.env.SHOAL_CA!)];
-const options = { keyspace: "typescript", token: process.env.SHOAL_TOKEN, tls: { ca }, timeoutMs: 3600_000 };
-const identity = { cert: readFileSync(process.env.SHOAL_CERT!), key: readFileSync(process.env.SHOAL_KEY!) };
+// The proxies have no TLS, because a slow handshake would outlast the short timeouts of some tests.
+const options = { keyspace: "typescript", token: process.env.SHOAL_TOKEN, timeoutMs: 3600_000 };
 const gateway = new Pool(url, { connect: { ca } });
 after(() => gateway.destroy());
 
@@ -44,7 +43,7 @@ class Proxy extends EventEmitter {
 
 async function start(t: TestContext) {
   const proxy = new Proxy();
-  const server = createServer(identity, (request, response) => {
+  const server = createServer((request, response) => {
     const { method, url: path = "", headers } = request;
     const forward = async (body: Buffer): Promise<Answer> => {
       const got = await gateway.request({ method: method as "GET", path, headers, body });
@@ -55,11 +54,14 @@ async function start(t: TestContext) {
       .then(([status, headers, text]) => response.writeHead(status, headers).end(text), () => response.destroy());
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
-  const front = `https://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const front = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   const db = shoal.connect(front, options);
   t.after(() => db.close().then(() => server.close().closeAllConnections()));
   return { proxy, front, db };
 }
+
+/** Returns the URL of a proxy that passes all requests on. */
+const healthy = async (t: TestContext) => (await start(t)).front;
 
 void test("a notice answers no request", async (t) => {
   const { proxy, db } = await start(t);
@@ -76,8 +78,9 @@ void test("an address without a gateway is left", async (t) => {
   const { proxy, front, db } = await start(t);
   proxy.forges = [/./, [404, {}, "<html>"]];
   await assert.rejects(db.get("absent"), shoal.InvalidError);
+  const urls = [front, await healthy(t)];
   for (let i = 0; i < 8; i++) {
-    await using both = shoal.connect([front, url], options);
+    await using both = shoal.connect(urls, options);
     assert.equal(await both.get("absent"), undefined);
   }
 });
@@ -145,8 +148,9 @@ void test("long keys stay out of the URL of a scan", async (t) => {
 void test("callers that abort leave a silent gateway", async (t) => {
   const { proxy, front } = await start(t);
   proxy.holds = /./;
+  const urls = [front, await healthy(t)];
   t.mock.method(Math, "random", () => 0, { times: 1 }); // the DB begins with the first URL
-  await using db = shoal.connect([front, url], options);
+  await using db = shoal.connect(urls, options);
   for (let i = 0; i < 20; i++) {
     const [read] = await Promise.allSettled([db.get("impatient", { signal: AbortSignal.timeout(600) })]);
     if (read.status === "fulfilled") return;
@@ -157,8 +161,9 @@ void test("callers that abort leave a silent gateway", async (t) => {
 void test("a large commit leaves a silent gateway", async (t) => {
   const { proxy, front } = await start(t);
   proxy.holds = /atomic/;
+  const urls = [front, await healthy(t)];
   t.mock.method(Math, "random", () => 0, { times: 1 });
-  await using db = shoal.connect([front, url], { ...options, timeoutMs: 5000 });
+  await using db = shoal.connect(urls, { ...options, timeoutMs: 5000 });
   await db.put("large commit", Buffer.alloc(200_000));
 });
 
@@ -182,8 +187,9 @@ void test("a longer timeout gives an upload more time", async (t) => {
 void test("one short timeout leaves no gateway", async (t) => {
   const { proxy, front } = await start(t);
   proxy.holds = /./;
+  const urls = [front, await healthy(t)];
   t.mock.method(Math, "random", () => 0, { times: 1 });
-  await using db = shoal.connect([front, url], options);
+  await using db = shoal.connect(urls, options);
   let now = performance.now();
   t.mock.method(performance, "now", () => now);
   const read = db.get("hasty", { timeoutMs: 200 });
@@ -200,8 +206,9 @@ void test("one short timeout leaves no gateway", async (t) => {
 void test("calls with short timeouts leave a silent gateway", async (t) => {
   const { proxy, front } = await start(t);
   proxy.holds = /./;
+  const urls = [front, await healthy(t)];
   t.mock.method(Math, "random", () => 0, { times: 1 });
-  await using db = shoal.connect([front, url], options);
+  await using db = shoal.connect(urls, options);
   for (let i = 0; i < 20; i++) {
     const [read] = await Promise.allSettled([db.get("hasty", { timeoutMs: 600 })]);
     if (read.status === "fulfilled") return;
@@ -212,8 +219,9 @@ void test("calls with short timeouts leave a silent gateway", async (t) => {
 void test("a burst of aborts leaves no gateway", async (t) => {
   const { proxy, front } = await start(t);
   proxy.holds = /./;
+  const urls = [front, await healthy(t)];
   t.mock.method(Math, "random", () => 0, { times: 1 });
-  await using db = shoal.connect([front, url], options);
+  await using db = shoal.connect(urls, options);
   let now = performance.now();
   t.mock.method(performance, "now", () => now);
   const controller = new AbortController();
@@ -254,10 +262,9 @@ void test("a watch reports a wrong authority", async () => {
 const [cert, key] = [readFileSync(process.env.SHOAL_EXPIRED_CERT!), readFileSync(process.env.SHOAL_EXPIRED_KEY!)];
 
 void test("a refusal beside an outage is an outage", async (t) => {
-  const { proxy, front } = await start(t);
-  proxy.forges = [/./, [503, {}, "down"]];
+  const down = (await start(t)).front.replace("http:", "https:"); // no handshake succeeds there
   for (let i = 0; i < 8; i++) {
-    await using db = shoal.connect([url, front], { tls: { ca, cert, key } }); // either URL may get the last attempt
+    await using db = shoal.connect([url, down], { tls: { ca, cert, key } }); // either URL may get the last attempt
     await assert.rejects(db.get("late", { timeoutMs: 500 }), shoal.UnavailableError);
   }
 });
