@@ -45,7 +45,7 @@ func TestTapFindsPlainKeys(t *testing.T) {
 	const secret = "a plain key"
 	w := NewTap(t, secret)
 	c := Setup{Schedulers: 3, Stores: 3, Tap: w}.Start(t, Binary(t))
-	c.Run("ctl", "kv", "put", secret, "value")
+	c.Run("ctl", "kv", "put", secret, "value", "--txn=false") // only raw keys are boundaries as they are
 	c.Split(secret)
 	require.Eventually(t, func() bool {
 		passed := w.Passed()
