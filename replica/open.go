@@ -32,7 +32,9 @@ func Open(dir, addr string, members []string, m StateMachine) (*Group, error) {
 // so later starts use Open. Host.Found explains why the two calls differ.
 func Found(dir, addr string, m StateMachine) (*Group, error) {
 	c := Config{Dir: dir, Addr: addr, New: func(uint64) StateMachine { return m }}
-	found := func(h *Host, ctx context.Context, group uint64, _ []string) (*Group, error) { return h.Found(ctx, group) }
+	found := func(h *Host, ctx context.Context, group uint64, _ []string) (*Group, error) {
+		return h.Found(ctx, group)
+	}
 	return open(c, []string{addr}, raftstore.Boottime, found)
 }
 

@@ -291,7 +291,7 @@ func (f *following) learnKeyspaces(ctx context.Context) error {
 	}
 	for began := time.Now(); ; {
 		if err := f.readKeyspaces(ctx); err == nil || !slices.ContainsFunc(f.rows, isNew) {
-			return nil //nolint:nilerr // the next chunk records what has changed
+			return nil // the next chunk records what has changed
 		} else if time.Since(began) > retryTimeout || !wait.Sleep(ctx, time.Second) {
 			return errors.Annotate(err, "the keyspaces cannot be read")
 		}

@@ -1,6 +1,9 @@
 package tester
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // A late answer does harm only if other requests overtake it, and only if the store's state changes
 // meanwhile. The other programs seldom achieve that: each of their threads waits for a late answer too.
@@ -25,5 +28,5 @@ func (g *generator) addOvertakers(p *Plan, duration Micros) {
 		at := Key(fmt.Sprintf("%s/%02d", key(g.IntN(keys)), splits-i))
 		series[i] = Event{What: "split", After: g.micros(pause/10, pause), Key: at}
 	}
-	p.Events = append(series, p.Events...)
+	p.Events = slices.Concat(series, p.Events)
 }
