@@ -2,12 +2,15 @@
 
 import inspect
 import re
+import typing
+from collections.abc import Coroutine
 
 import shoal
 
 
 def parameters(path, function):
-    if inspect.iscoroutinefunction(function):
+    returns = typing.get_origin(inspect.signature(function).return_annotation)
+    if inspect.iscoroutinefunction(function) or returns is Coroutine:
         yield f"{path} is awaited"
     for position, p in enumerate(inspect.signature(function).parameters.values()):
         if p.kind in (p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD):
