@@ -35,7 +35,9 @@ func TestGrantsSurviveARestart(t *testing.T) {
 		require.Equal(t, told.Access.Fingerprint(), n.grants.fingerprint.Load())
 		shop := n.grants.rules.Load().Of("shop")
 		require.NoError(t, shop.CheckKey(access.Use{}, keyspace.Prefix(keyspace.Txn, 1)))
-		require.ErrorContains(t, shop.CheckKey(access.Use{}, keyspace.Prefix(keyspace.Txn, 2)), "keyspace 'bank'")
+		var denied *access.DeniedError
+		require.ErrorAs(t, shop.CheckKey(access.Use{}, keyspace.Prefix(keyspace.Txn, 2)), &denied)
+		require.Equal(t, "read keyspace 'bank'", denied.May)
 	}
 	check(n)
 	n = start()
