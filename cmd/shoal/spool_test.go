@@ -186,7 +186,7 @@ func TestSpoolCommands(t *testing.T) {
 	rows := filepath.Join(t.TempDir(), "rows.csv")
 	require.NoError(t, os.WriteFile(rows, []byte("id;name\n1;Ann\n2;Bob\n"), 0o600))
 	out := must(t, "spool", "write", rows, "--delimiter", "semicolon", "--addr", addr)
-	require.Equal(t, "2 rows are committed, and 0 kept\n", out)
+	require.Regexp(t, "^the keys are those of column id.*\n2 rows are committed, and 0 kept\n$", out)
 	require.Equal(t, "Bob\n", must(t, "ctl", "--pd", c.PD(), "kv", "get", "2"))
 	require.Eventually(t, func() bool { // every replica reports its state soon after the start
 		code, _, err := s.write("all", `{"key":"2","value":"Bea"}`)

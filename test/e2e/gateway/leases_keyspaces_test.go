@@ -49,7 +49,11 @@ func testLeaseGrants(t *testing.T, s *secured) {
 	writer.is(writer.below("/v1/keyspaces/shop/raw").renew(id), 400, "unsupported")
 	for name, keyspace := range map[string]string{"writer": "shop", "plain": "", "other": "shop"} {
 		f := s.issue(name)
-		out, err := s.Command("ctl", "--cert", f.Cert, "--key", f.Key, "lock", "l", "--keyspace", keyspace, "--", "true").CombinedOutput()
+		args := []string{"ctl", "--cert", f.Cert, "--key", f.Key, "lock", "l"}
+		if keyspace != "" {
+			args = append(args, "--keyspace", keyspace)
+		}
+		out, err := s.Command(append(args, "--", "true")...).CombinedOutput()
 		require.Equal(t, name == "other", err != nil, "%s: %s", name, out)
 	}
 	writer.awaitStatus("/keys/expires", 404)
