@@ -3,6 +3,7 @@ package daemon
 import (
 	"io"
 
+	"github.com/pingcap/errors"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/spf13/pflag"
@@ -12,9 +13,18 @@ import (
 	"github.com/shoal-kv/shoal/kv/config"
 )
 
+// neverEmpty are the flags whose absence is unsafe if the administrator meant to give them: the process would
+// serve without TLS, store plaintext, ignore its file, or write to other keys.
+var neverEmpty = []string{"config", "data-dir", "keyspace", "master-key", "cacert", "cert", "key"}
+
 // Load reads a TOML file over a configuration, and the given flags over the file. The file's name may be
 // empty. register defines the flags that set the configuration's fields.
 func Load(cfg any, file string, register func(*pflag.FlagSet), given *pflag.FlagSet) error {
+	for _, name := range neverEmpty {
+		if given.Changed(name) && given.Lookup(name).Value.String() == "" {
+			return errors.Errorf("--%s is empty, perhaps from a variable that is not set; give it a value, or leave it out", name)
+		}
+	}
 	if file != "" {
 		if err := config.Load(cfg, file); err != nil {
 			return err
