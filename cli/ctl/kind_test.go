@@ -93,6 +93,7 @@ func TestCommandsFindTheKeysOfAKeyspace(t *testing.T) {
 	require.Equal(t, "2\n", ctl(t, "kv", "get", "report", "--keyspace", "bank"), "the recorded choice decides")
 
 	require.Contains(t, errorOf(t, "kv export - --format csv"), "whose keys the file would lack")
+	require.Contains(t, errorOf(t, "kv export - --format ndjson --prefix user/"), "the range has no keys outside of keyspaces")
 	require.Empty(t, ctl(t, "kv", "export", "-", "--format", "ndjson", "--outside-keyspaces"))
 	require.Contains(t, ctl(t, "kv", "export", "-", "--format", "csv", "--keyspace", "shop"), "report,1")
 	ctl(t, "kv", "put", "raw", "1", "--keyspace", "shop", "--txn=false")

@@ -45,7 +45,7 @@ under another name and renamed when it is complete: FILE is the old one or a
 whole new one.
 
 A file has the keys of one keyspace, or those outside of keyspaces. So in a cluster
-with keyspaces, the command needs --keyspace, a range, or --outside-keyspaces.
+with keyspaces, the command needs --keyspace, --outside-keyspaces, or a range that has keys.
 "shoal ctl backup" saves a whole cluster.
 
 A spreadsheet runs a cell that begins with =, +, - or @ as a formula. In the form
@@ -100,7 +100,11 @@ func (e *export) run(cmd *cobra.Command, name string) (err error) {
 		if err := e.checkWhole(cmd, r); err != nil {
 			return err
 		}
-		return e.withKV(ctx, func(data records) error { return e.copy(ctx, data, r, w, p) })
+		err := e.withKV(ctx, func(data records) error { return e.copy(ctx, data, r, w, p) })
+		if err == nil && p.rows == 0 { // the range is probably that of a keyspace
+			return errors.Annotate(e.checkWhole(cmd, keyrange.Range{}), "the range has no keys outside of keyspaces")
+		}
+		return err
 	}
 	if name == "-" {
 		err = write(cmd.OutOrStdout())
