@@ -22,7 +22,6 @@ package gap
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 	"strings"
 )
@@ -72,24 +71,31 @@ type Gap struct {
 // List has the gaps of a region. No method modifies its receiver.
 type List []Gap
 
-// maxGaps limits a list. Beyond it, two gaps become one that covers both. So a feed may report a gap that
-// does not concern it, and never omits one.
+// maxGaps limits the gaps of a list that concern feeds. Beyond it, two gaps become one that covers both. So a
+// feed may report a gap that does not concern it, and never omits one.
 const maxGaps = 8
 
 // Add returns the list with further gaps.
 func (l List) Add(more ...Gap) List {
-	all := slices.Concat(l, more)
+	var collected, all List
+	for _, g := range slices.Concat(l, more) {
+		if isCollected(g) {
+			collected = append(collected, g)
+		} else {
+			all = append(all, g)
+		}
+	}
 	slices.SortStableFunc(all, compareAge)
 	for len(all) > maxGaps {
 		from, into := all.joinable()
-		all[into].Cover(all[from])
+		all[into].cover(all[from])
 		all = slices.Delete(all, from, from+1)
 	}
-	return all
+	return append(all, joinClosest(collected)...)
 }
 
-// Cover extends the range and the causes of g by those of another gap.
-func (g *Gap) Cover(other Gap) {
+// cover extends the range and the causes of g by those of another gap.
+func (g *Gap) cover(other Gap) {
 	if bytes.Compare(other.Start, g.Start) < 0 {
 		g.Start = other.Start
 	}
@@ -101,13 +107,7 @@ func (g *Gap) Cover(other Gap) {
 
 // joinable returns the oldest two gaps with the same cause. If an old deletion of a range were joined to a
 // later bulk load, it would seem to follow a backup that has seen it, and `backup --since` would refuse.
-// Collected gaps are joined first, because each run of gc adds some, which would displace all others.
 func (l List) joinable() (older, newer int) {
-	if older := slices.IndexFunc(l, isCollected); older >= 0 {
-		if next := slices.IndexFunc(l[older+1:], isCollected); next >= 0 {
-			return older, older + 1 + next
-		}
-	}
 	for newer := range l {
 		if older := slices.IndexFunc(l[:newer], func(g Gap) bool { return g.Cause == l[newer].Cause }); older >= 0 {
 			return older, newer
@@ -146,26 +146,12 @@ func (l List) Within(start, end []byte) (parts List) {
 	return parts
 }
 
-func isCollected(g Gap) bool { return g.Cause == Collected }
-
 // After returns the gaps that a snapshot at a timestamp may not reflect. No snapshot is below the safe point,
 // so each reflects the Collected gaps.
 func (l List) After(ts uint64) List {
 	return slices.DeleteFunc(slices.Clone(l), func(g Gap) bool {
 		return g.Timestamp != 0 && g.Timestamp <= ts || isCollected(g)
 	})
-}
-
-// LastDeletion returns the latest time at which a stored key may have been deleted without a record that
-// remains, or 0. now stands for the time of a gap without a timestamp.
-func (l List) LastDeletion(key []byte, now uint64) (ts uint64) {
-	for _, g := range l {
-		contains := bytes.Compare(g.Start, key) <= 0 && (len(g.End) == 0 || bytes.Compare(key, g.End) < 0)
-		if contains && g.Cause&(Collected|DeleteRange) != 0 {
-			ts = max(ts, cmp.Or(g.Timestamp, now))
-		}
-	}
-	return ts
 }
 
 // Inherited returns the gaps for another region, in whose log their indexes have no meaning.

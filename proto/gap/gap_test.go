@@ -52,15 +52,37 @@ func TestCollectedGapsDisplaceNoOthers(t *testing.T) {
 		{Start: []byte("y"), End: []byte("z"), Cause: Ingest, Timestamp: 6},
 	}
 	list := ingests
-	for i := range byte(2 * maxGaps) {
+	for i := range byte(maxCollected + 4) {
 		list = list.Add(Gap{Start: []byte{'c' + i}, End: []byte{'d' + i}, Cause: Collected, Timestamp: 10 + uint64(i)})
 	}
 	require.Equal(t, ingests, list.After(0))
-	for i := range byte(2 * maxGaps) {
+	for i := range byte(maxCollected + 4) {
 		require.GreaterOrEqual(t, list.LastDeletion([]byte{'c' + i}, 100), 10+uint64(i))
 	}
+	require.Len(t, list, len(ingests)+maxCollected)
 	require.Zero(t, list.LastDeletion([]byte("a"), 100), "a bulk load deletes nothing")
 	require.EqualValues(t, 100, list.Add(Gap{Cause: DeleteRange, Index: 3}).LastDeletion([]byte("a"), 100))
+}
+
+// However many keys gc removes around a prefix, each is remembered, and the prefix stays outside of the gaps.
+func TestDeletionsAroundAPrefixDoNotCoverIt(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		var list, all List
+		for range rapid.IntRange(1, 10).Draw(t, "runs") {
+			var run List
+			for range rapid.IntRange(1, 50).Draw(t, "deletions") {
+				key := rapid.StringMatching("(cart|session|user)/[0-9]{1,4}").Draw(t, "key")
+				ts := rapid.Uint64Range(1, 100).Draw(t, "ts")
+				run = append(run, Gap{Start: []byte(key), End: []byte(key + "\x00"), Cause: Collected, Timestamp: ts})
+			}
+			list, all = list.Add(run...), append(all, run...)
+		}
+		require.LessOrEqual(t, len(list), maxCollected)
+		for _, g := range all {
+			require.GreaterOrEqual(t, list.LastDeletion(g.Start, 0), g.Timestamp)
+		}
+		require.Zero(t, list.LastDeletion([]byte("sensor/1"), 0))
+	})
 }
 
 func TestSnapshotOfAnEarlierRelease(t *testing.T) {

@@ -31,15 +31,11 @@ func (a *applier) addGap(batch engine.Batch, cause gap.Cause, start, end []byte,
 	a.setGaps(batch, a.gaps.Add(gap.Gap{Start: bytes.Clone(start), End: bytes.Clone(end), Cause: cause, Index: index}))
 }
 
-// coverDeletion extends a gap by the record of a deletion that gc removes. The zero Gap is empty.
-func coverDeletion(g *gap.Gap, record []byte) {
+// removedDeletion returns the gap for the record of a deletion that gc removes.
+func removedDeletion(record []byte) gap.Gap {
 	key, commitTS, _ := keys.SplitVersion(record) // gc has encoded it
-	one := gap.Gap{Start: bytes.Clone(key), End: append(bytes.Clone(key), 0), Cause: gap.Collected}
-	if g.Cause == 0 {
-		*g = one
-	}
-	g.Cover(one)
-	g.Timestamp = max(g.Timestamp, commitTS)
+	end := append(bytes.Clone(key), 0)
+	return gap.Gap{Start: end[:len(key)], End: end, Cause: gap.Collected, Timestamp: commitTS}
 }
 
 // setGaps replaces the region's gaps.

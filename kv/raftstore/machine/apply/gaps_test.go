@@ -68,7 +68,7 @@ func deleted(start, end string, index, ts uint64) gap.Gap {
 	return gap.Gap{Start: []byte(start), End: []byte(end), Cause: gap.DeleteRange, Index: index, Timestamp: ts}
 }
 
-func TestRemovedDeletionsAreOneGap(t *testing.T) {
+func TestRemovedDeletionsAreGaps(t *testing.T) {
 	b := newGapBench(t)
 	var body []byte
 	remove := func(key string, commitTS uint64, mark string) []byte {
@@ -79,7 +79,8 @@ func TestRemovedDeletionsAreOneGap(t *testing.T) {
 	remove("a", 90, "") // an old value
 	last, first := remove("e", 30, gap.OfDeletion), remove("c", 20, gap.OfDeletion)
 	b.entry(1, entry.Write, body)
-	b.has(1, gap.Gap{Start: first, End: append(last, 0), Cause: gap.Collected, Timestamp: 30})
+	b.has(1, gap.Gap{Start: first, End: append(first, 0), Cause: gap.Collected, Timestamp: 20},
+		gap.Gap{Start: last, End: append(last, 0), Cause: gap.Collected, Timestamp: 30})
 }
 
 func TestGapsAreRecordedAndStamped(t *testing.T) {

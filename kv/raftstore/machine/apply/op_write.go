@@ -19,7 +19,7 @@ func (a *applier) applyWrite(c *entry.Part, batch engine.Batch) error {
 	if err := a.checkKeys(c.Body); err != nil {
 		return err
 	}
-	var collected gap.Gap
+	var collected gap.List
 	err := entry.DecodeOps(c.Body, func(op entry.Op, cf engine.CF, key, value []byte) error {
 		switch op {
 		case entry.Put:
@@ -32,7 +32,7 @@ func (a *applier) applyWrite(c *entry.Part, batch engine.Batch) error {
 				break
 			}
 			if cf == engine.Write && string(value) == gap.OfDeletion {
-				coverDeletion(&collected, key)
+				collected = append(collected, removedDeletion(key))
 			}
 			batch.Delete(cf, key)
 			a.results.Deletes++
@@ -51,8 +51,8 @@ func (a *applier) applyWrite(c *entry.Part, batch engine.Batch) error {
 		}
 		return nil
 	})
-	if collected.Cause != 0 {
-		a.setGaps(batch, a.gaps.Add(collected))
+	if len(collected) > 0 {
+		a.setGaps(batch, a.gaps.Add(collected...))
 	}
 	return err
 }
