@@ -13,6 +13,7 @@ import (
 	"github.com/shoal-kv/shoal/audit"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/proto/access"
+	"github.com/shoal-kv/shoal/proto/receipt"
 	"github.com/shoal-kv/shoal/rpc"
 )
 
@@ -90,6 +91,12 @@ func (a *Access) note(denied *access.DeniedError, asMember, refused bool) {
 var sentByMembers = map[method]bool{
 	kvScan: true, kvScanLock: true, kvCheckTxnStatus: true, kvCheckSecondaryLocks: true, kvPessimisticRollback: true,
 	kvResolveLock: true,
+}
+
+// mayBeOfMember reports whether stores or schedulers send such a request. The sweeper of leases runs in the
+// scheduler, and sends ordinary reads and commits.
+func (r *received) mayBeOfMember() bool {
+	return sentByMembers[r.of] || receipt.OfSweeper(r.req.GetContext().GetRequestSource())
 }
 
 // rightsFor is rightsIn for the sender of a command. If only clients send such commands, it records a sender

@@ -53,7 +53,7 @@ func (s *Server) prepare(ctx context.Context, r *received, refusal error, alone 
 	q.Claims, q.Alone = t.Latched() || t.Blind(), alone
 	q.Leader, q.Misdirected = t.Target.RegionID, !s.meant(t.Target.StoreID)
 	if rules := s.access.rules(); rules != nil {
-		q.Rights = s.access.rightsFor(rules, s.access.Security.CallerOf(ctx), !sentByMembers[r.of] && !q.Misdirected)
+		q.Rights = s.access.rightsFor(rules, s.access.Security.CallerOf(ctx), !r.mayBeOfMember() && !q.Misdirected)
 	}
 	admitted, err := s.gate.Admit(ctx, &q)
 	if err == nil && (r.of == rawDeleteRange || r.of == kvDeleteRange) {

@@ -16,3 +16,10 @@ const (
 	// Expiry is the source of requests that delete the keys of an ended lease.
 	Expiry = "shoal_lease_expiry"
 )
+
+// Orphans is the source of requests that search for the rows of keys that no longer expire. It has no
+// allowance.
+const Orphans = "shoal_lease_orphans"
+
+// OfSweeper reports whether a source is one of those that the scheduler's sweeper names.
+func OfSweeper(source string) bool { return source == Renewal || source == Expiry || source == Orphans }

@@ -111,7 +111,7 @@ func (k *keyspace) connectAndSweep(ctx context.Context, o client.Options, starte
 	})
 	running.Go(func() { k.sweep(deleting, c.LeaseStore(), lane{index: lease.Ended, pause: time.Second, woken: ended}) })
 	running.Go(func() { k.sweep(deleting, c.LeaseStore(), lane{index: lease.Expiring, pause: time.Second / 2}) })
-	running.Go(func() { k.deleteOrphans(ctx, c.LeaseStore()) })
+	running.Go(func() { k.deleteOrphans(kvclient.WithSource(ctx, receipt.Orphans), c.LeaseStore()) })
 	for pause := time.Duration(0); wait.Sleep(ctx, pause); {
 		began := time.Now()
 		empty, err := k.count(deleting, c)
