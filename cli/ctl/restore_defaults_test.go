@@ -3,7 +3,6 @@
 package ctl
 
 import (
-	"fmt"
 	"path/filepath"
 	"testing"
 	"time"
@@ -27,12 +26,20 @@ func TestRoutineCommandsLeaveNoGap(t *testing.T) {
 	said, stop := serve(t, pd, place, backup.Schedule{Every: time.Hour, Log: true, MaxLag: time.Hour})
 	said.await(t, "is good", 1)
 	eventually(t, "the log runs", func() bool { return generationsIn(t, place, "good")[0].Until > generationsIn(t, place, "good")[0].From })
-	before := fmt.Sprint(now(t, client))
 	one := filepath.Join(t.TempDir(), "one")
 	backUp(t, one, "--keyspace", "stays")
 	ctl(t, "restore", one, "--keyspace", "copy")
-	ctl(t, "keyspace", "disable", "leaves")
-	ctl(t, "keyspace", "delete", "leaves", "--confirm", "leaves")
+	ctl(t, "keyspace", "create", "brief")
+	for _, name := range []string{"leaves", "brief"} {
+		ctl(t, "kv", "put", "late", "b", "--keyspace", name, "--txn")
+	}
+	written := now(t, client)
+	ctl(t, "kv", "put", "after-the-writes", "1", "--keyspace", "DEFAULT", "--txn") // an idle log advances slowly
+	eventually(t, "the log has the writes", func() bool { return generationsIn(t, place, "good")[0].Until >= written })
+	for _, name := range []string{"leaves", "brief"} {
+		ctl(t, "keyspace", "disable", name)
+		ctl(t, "keyspace", "delete", name, "--confirm", name)
+	}
 	said.await(t, "the deletion of a keyspace", 1)
 	ctl(t, "kv", "put", "order/2", "b", "--keyspace", "stays", "--txn")
 	end := now(t, client)
@@ -48,9 +55,12 @@ func TestRoutineCommandsLeaveNoGap(t *testing.T) {
 	require.NotContains(t, ctl(t, "keyspace", "list"), "leaves")
 	require.Equal(t, map[string]string{"order/1": "a", "order/2": "b"}, scanned(t, "--keyspace", "stays", "--txn"))
 	require.Equal(t, map[string]string{"order/1": "a"}, scanned(t, "--keyspace", "copy", "--txn"))
-	require.Contains(t, deleted.text, "--until")
-	deleted.again("--until", before)
-	require.Equal(t, map[string]string{"order/1": "a"}, scanned(t, "--keyspace", "leaves", "--txn"))
+	deleted.until()
+	require.Equal(t, map[string]string{"order/1": "a", "late": "b"}, scanned(t, "--keyspace", "leaves", "--txn"))
+
+	// No full backup has this keyspace.
+	fail(t, `keyspace "brief" was deleted before`, "restore", place, "--keyspace", "brief").until()
+	require.Equal(t, map[string]string{"late": "b"}, scanned(t, "--keyspace", "brief", "--txn"))
 }
 
 // Each key has the same expiry after a restore, whether the backup or its log has the last write.

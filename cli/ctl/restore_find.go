@@ -117,6 +117,7 @@ func (r *restores) findGeneration(ctx context.Context, cmd *cobra.Command, catal
 		cmd.PrintErrln("note: " + line)
 	}
 	warnOf(cmd, chosen.Base.Backup.Partial())
+	o.Generations = catalog.Of(chosen.Base.Cluster).Generations
 	r.fallback = catalog.Fallback(chosen, request, chosen.Base)
 	o.Step("restoring " + describeChoice(chosen))
 	if changes := chosen.Changes(); changes != nil {

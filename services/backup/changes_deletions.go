@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"context"
 	"slices"
 
 	"github.com/shoal-kv/shoal/internal/timestamp"
@@ -48,6 +49,39 @@ func (all *deletions) learn(h *chunkHeader) {
 		}
 	}
 	add(h.Listed, h.Deleted...)
+}
+
+// lastMomentOf returns the last timestamp up to until at which the selected keyspace exists and has no gap,
+// or 0. If several keyspaces have had the name, it is that of the newest one that the log can restore.
+func (c *Changes) lastMomentOf(ctx context.Context, of Selection, until uint64) (uint64, error) {
+	if err := c.Verify(ctx, until); err != nil {
+		return 0, err
+	}
+	until = min(until, c.End)
+	ends := []uint64{until} // a keyspace lasts until then, or until a deletion
+	for _, d := range c.deleted {
+		ends = append(ends, min(until, d.by-1))
+	}
+	slices.Sort(ends)
+	has := func(ts uint64) bool {
+		all, _ := c.keyspacesAt(ts)
+		return ts >= c.m.Timestamp && slices.ContainsFunc(all, func(k api.Keyspace) bool {
+			return k.Name == of.Keyspace && k.CreatedAt <= timestamp.Time(ts).Unix()
+		})
+	}
+	for _, end := range slices.Backward(slices.Compact(ends)) {
+		if !has(end) {
+			continue
+		}
+		// An earlier moment may have further gaps: those of the keyspaces that are not deleted yet.
+		for g := c.Gap(end, of); g != nil && end > c.m.Timestamp; g = c.Gap(end, of) {
+			end = max(g.After, c.m.Timestamp)
+		}
+		if has(end) {
+			return end, nil
+		}
+	}
+	return 0, nil
 }
 
 // within reports whether all keys of a gap belong to some keyspaces.

@@ -36,3 +36,38 @@ func TestDeletedKeyspaceIsNoGap(t *testing.T) {
 	require.Equal(t, c.m.Keyspaces, all)
 	require.NotNil(t, open(2).Gap(50, Selection{}), "the gap also has keys of another keyspace")
 }
+
+// The advice for a deleted keyspace names the last moment that any generation has of it.
+func TestLastMomentOfADeletedKeyspace(t *testing.T) {
+	all := []api.Keyspace{{ID: 1, Name: "stays"}, {ID: 2, Name: "leaves"}, {ID: 3, Name: "behind"}, {ID: 4, Name: "brief"}}
+	l := newLog(t)
+	l.m.Data, l.m.Keyspaces = registration.KeyspaceData, all[:3]
+	write := func(number, resolved uint64, h chunkHeader, rows ...*cdcpb.Event_Row) {
+		h.Name, h.Backup = chunkName{10, "a", number, resolved, h.Deleted != nil}.String(), l.m.ID
+		data, err := encodeChunk(&h, rows)
+		require.NoError(t, err)
+		l.write(h.Name, data)
+	}
+	keys := watch.Range{Start: keyspace.Prefix(keyspace.Txn, 3), End: keyspace.Prefix(keyspace.Txn, 4)}
+	write(1, 20, chunkHeader{Keyspaces: all})
+	write(2, 60, chunkHeader{Keyspaces: all[:1], Deleted: registration.KeyspaceIDs{{First: 2, Last: 4}}, Listed: 50},
+		gapRow(&watch.Gap{Range: keys, After: 30, Cause: "a deletion"}))
+	newer := newLog(t)
+	newer.m.Data, newer.m.Keyspaces, newer.m.Timestamp = registration.KeyspaceData, all[:1], 70
+	generation := func(l *testLog) *Generation {
+		c := l.open()
+		return &Generation{Timestamp: l.m.Timestamp, Complete: true, Interval: &Interval{l.m, c, l.m.Timestamp, c.End}}
+	}
+	for _, o := range []RestoreOptions{
+		{Changes: l.open(), Until: 60},
+		{Changes: newer.open(), Until: 70, Generations: []*Generation{generation(l), generation(newer)}},
+	} {
+		o.Step = func(string) {}
+		r := restoring{RestoreOptions: o, keyspaces: all[:1]}
+		for name, want := range map[string]string{
+			"leaves": "--until 49 ", "brief": "--until 49 ", "behind": "--until 30 ", "typo": `no keyspace "typo"; it has stays`,
+		} {
+			require.ErrorContains(t, r.errNoKeyspace(t.Context(), Selection{Keyspace: name}), want)
+		}
+	}
+}

@@ -133,23 +133,59 @@ func (r *restoring) chooseKeyspace(ctx context.Context) error {
 		return nil
 	}
 	if !slices.ContainsFunc(r.keyspaces, func(k api.Keyspace) bool { return k.Name == r.Keyspace }) {
-		return r.errNoKeyspace(r.Keyspace)
+		return r.errNoKeyspace(ctx, Selection{Keyspace: r.Keyspace})
 	}
 	return nil
 }
 
 // errNoKeyspace returns the error for a keyspace that the restored moment lacks.
-func (r *restoring) errNoKeyspace(name string) error {
-	if slices.ContainsFunc(r.chain[0].Keyspaces, func(k api.Keyspace) bool { return k.Name == name }) {
-		return errors.Errorf("keyspace %q was deleted before %s: give an earlier moment, such as --until %d", name,
-			form.TimeOf(r.Until), r.chain[0].Timestamp)
+func (r *restoring) errNoKeyspace(ctx context.Context, of Selection) error {
+	last, err := r.lastMomentOf(ctx, of)
+	if err != nil {
+		return err
+	}
+	if last != 0 {
+		return errors.Errorf("keyspace %q was deleted before %s. The last moment that the backup has of it is %s: "+
+			"--until %d restores that", of.Keyspace, form.TimeOf(r.Until), form.TimeOf(last), last)
 	}
 	var names []string
 	for _, k := range r.keyspaces {
 		names = append(names, k.Name)
 	}
 	slices.Sort(names)
-	return errors.Errorf("the backup has no keyspace %q; it has %s", name, cmp.Or(strings.Join(names, ", "), "none"))
+	return errors.Errorf("the backup has no keyspace %q; it has %s", of.Keyspace, cmp.Or(strings.Join(names, ", "), "none"))
+}
+
+// lastMomentOf returns the last timestamp before Until at which the selected keyspace can be restored, or 0.
+// Only the older generations of a schedule know a keyspace that was deleted before the newest one began.
+func (r *restoring) lastMomentOf(ctx context.Context, of Selection) (last uint64, err error) {
+	if len(r.Generations) == 0 && r.Changes != nil {
+		return r.Changes.lastMomentOf(ctx, of, r.Until)
+	}
+	until := r.Until
+	for _, g := range slices.Backward(r.Generations) {
+		if g.Timestamp > until {
+			continue
+		}
+		if err := g.Open(ctx); err != nil {
+			return 0, err
+		}
+		if !g.readable() || g.Changes == nil {
+			continue
+		}
+		if g.Until < last { // logs overlap, but this one and the older ones end too early
+			break
+		}
+		r.Step("looking for keyspace " + of.Keyspace + " in generation " + g.Name())
+		found, err := g.Changes.lastMomentOf(ctx, of, until)
+		if err != nil {
+			return 0, err
+		}
+		if last = max(last, found); last == 0 {
+			until = g.Timestamp - 1 // a later moment would be restored from g
+		}
+	}
+	return last, nil
 }
 
 // deletedNames returns the selected keyspaces of the backup that were deleted before the restored moment.

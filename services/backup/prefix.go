@@ -98,7 +98,7 @@ func (p *moving) mark() mark {
 }
 
 // chooseSpaces determines the keyspaces of source and target, and checks that their keys are apart.
-func (p *moving) chooseSpaces(context.Context) error {
+func (p *moving) chooseSpaces(ctx context.Context) error {
 	m := p.chain[0]
 	if !m.Data.HasTransactions() {
 		return errors.New("the backup has raw keys, and --prefix restores only keys of transactions")
@@ -110,7 +110,7 @@ func (p *moving) chooseSpaces(context.Context) error {
 		p.keyspaces, p.deleted = p.Changes.keyspacesAt(p.Until)
 	}
 	if p.source != "" && !slices.ContainsFunc(p.keyspaces, func(k api.Keyspace) bool { return k.Name == p.source }) {
-		return p.errNoKeyspace(p.source)
+		return p.errNoKeyspace(ctx, Selection{Keyspace: p.source, Prefix: p.Prefix})
 	}
 	p.Keyspace = cmp.Or(p.ToKeyspace, p.Keyspace, p.source)
 	if m.Cluster == p.id && p.Keyspace == p.source && keyrange.Prefix(p.Prefix).Overlaps(keyrange.Prefix(p.ToPrefix)) {

@@ -34,6 +34,8 @@ type RestoreOptions struct {
 	// Changes are replayed up to the timestamp Until, unless they are nil. The caller has verified them.
 	Changes *Changes
 	Until   uint64
+	// Generations are all those of the backup's cluster, the oldest first, if a schedule has made the backup.
+	Generations []*Generation
 	// Settings determine what is restored beside the rows.
 	Settings SettingsOptions
 	// Load writes rows to the cluster. If it cannot write any, Puts is used: stores of an earlier release, and
