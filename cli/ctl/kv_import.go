@@ -64,7 +64,9 @@ become one JSON object of strings, such as {"name":"Ann","email":"ann@example.or
 later one stays, and the command counts such rows.
 
 The header shows the delimiter. Titles and comments may precede it, and it may appear
-again where files were joined. If it has a blank after each delimiter, such blanks are
+again where files were joined. A line that may be a row, but also a comment, a title
+or a sum, stops the import, unless the header names the form of the keys.
+If the header has a blank after each delimiter, such blanks are
 no data. A line end within quotes becomes \n. Text is UTF-8, or UTF-16 with a byte-order
 mark; --charset names any other character set.
 

@@ -6,6 +6,7 @@ import (
 	stderrors "errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -24,9 +25,23 @@ type csvReader struct {
 	above   int
 
 	row, line int
+	ahead     *entry // was read, and is not returned yet
 	notes     []string
 	repeated  bool  // a header has appeared again
+	doubted   bool  // a row has looked like the header
 	err       error // the reason for the end
+}
+
+// entry is a row, or the reason why there is none.
+type entry struct {
+	row  Row
+	line int
+	err  error
+	// joined is set if a repeated header precedes it.
+	joined bool
+	// ifJoined is its error if a header follows it, and ifLast if the file ends with it. Titles and footers stand
+	// there, and in any other place the same line is a row.
+	ifJoined, ifLast error
 }
 
 func (c *csvReader) Line() int { return c.line }
@@ -41,14 +56,21 @@ func (c *csvReader) Next() (row Row, err error) {
 		return Row{}, c.err
 	}
 	c.row++
-	record, err := c.read()
-	if err == nil {
-		row, err = c.table.row(record)
+	e := c.ahead
+	if c.ahead = nil; e == nil {
+		e = c.scan()
 	}
-	if c.err = err; err != nil && err != io.EOF {
-		c.err = &RowError{Row: c.row, Line: c.line, Err: err}
+	if e.err == nil && e.ifJoined != nil {
+		if c.ahead = c.scan(); c.ahead.joined {
+			e.err = e.ifJoined
+		} else if c.ahead.err == io.EOF {
+			e.err = e.ifLast
+		}
 	}
-	return row, c.err
+	if c.line, c.err = e.line, e.err; e.err != nil && e.err != io.EOF {
+		c.err = &RowError{Row: c.row, Line: c.line, Err: e.err}
+	}
+	return e.row, c.err
 }
 
 func (c *csvReader) readHeader() (err error) {
@@ -65,52 +87,117 @@ func (c *csvReader) readHeader() (err error) {
 	return nil
 }
 
-// read returns the next record that is a row.
-func (c *csvReader) read() ([]string, error) {
-	for {
-		record, err := c.records.Read()
-		if wrong, ok := stderrors.AsType[*csv.ParseError](err); ok {
-			c.line = c.above + wrong.StartLine
-			return nil, explain(err)
-		}
-		if err != nil {
-			c.line = c.above + c.input.before + 1
-			return nil, err
-		}
-		line, _ := c.records.FieldPos(0)
-		c.line = c.above + line
-		if slices.ContainsFunc(record, func(field string) bool { return !utf8.ValidString(field) }) {
-			return nil, errNotUTF8
-		}
-		for i := 0; c.dialect.padded && i < len(record); i++ {
-			record[i] = strings.TrimRight(record[i], " ")
-		}
-		if !c.isEmpty(record) && !c.adoptHeader(record) {
-			return record, nil
+// scan returns the next line that is a row, or may be one. A comment with the fields of a row is certainly
+// a comment only above a header.
+func (c *csvReader) scan() *entry {
+	var comment *entry
+	for joined := false; ; {
+		record, line, err := c.read()
+		switch {
+		case err == nil && c.isEmpty(record):
+		case err == nil && c.adoptHeader(record, line):
+			comment, joined = nil, true
+		case err == nil && strings.HasPrefix(record[0], commentMark) && !c.table.key.stated:
+			if comment == nil && c.table.checkWidth(record) == nil {
+				comment = &entry{line: line, err: c.table.doubt("a comment"), joined: joined}
+			}
+		case comment != nil:
+			return comment
+		case err != nil:
+			return &entry{line: line, err: err, joined: joined}
+		default:
+			e := &entry{line: line, joined: joined}
+			c.convert(record, e)
+			return e
 		}
 	}
 }
 
-// isEmpty reports whether a line has only delimiters, as spreadsheets write an empty row, blanks or a
-// comment.
+var errCommentOrRow = errors.New("it may be a comment on the next header: delete it, or if it is a row, " +
+	"import the joined files one by one")
+
+// convert fills an entry from a record.
+func (c *csvReader) convert(record []string, e *entry) {
+	t := c.table
+	for i := 0; c.dialect.padded && i < len(record); i++ {
+		record[i] = strings.TrimRight(record[i], " ")
+	}
+	switch e.row, e.err = t.row(record); {
+	case e.err != nil:
+	case t.key.stated:
+		if strings.HasPrefix(record[0], commentMark) {
+			e.ifJoined = errCommentOrRow
+		}
+	case c.opts.KeyColumn == "" && c.row > 1 && isSum(record[t.key.index]):
+		e.ifJoined = t.doubt("a sum")
+		e.ifLast = e.ifJoined
+	case len(t.names) > 1 && filled(record[1:]) == 0:
+		if e.ifJoined = t.doubt("a title"); len(t.values) > 1 { // a single value is often empty
+			e.ifLast = t.doubt("a footer")
+		}
+	}
+}
+
+// read returns the next record and its line.
+func (c *csvReader) read() (record []string, line int, err error) {
+	record, err = c.records.Read()
+	if wrong, ok := stderrors.AsType[*csv.ParseError](err); ok {
+		return nil, c.above + wrong.StartLine, explain(err)
+	}
+	if err != nil {
+		return nil, c.above + c.input.before + 1, err
+	}
+	line, _ = c.records.FieldPos(0)
+	if slices.ContainsFunc(record, func(field string) bool { return !utf8.ValidString(field) }) {
+		err = errNotUTF8
+	}
+	return record, c.above + line, err
+}
+
+// markdownRule matches the line below the header of a Markdown table.
+var markdownRule = regexp.MustCompile(`^\|?( *:?---+:? *\|?)+$`)
+
+// isEmpty reports whether a line has only delimiters, as spreadsheets write an empty row, blanks, a
+// comment without delimiters, or the rule of a Markdown table.
 func (c *csvReader) isEmpty(record []string) bool {
 	if len(record) == 1 && c.table.width > 1 {
 		return strings.TrimSpace(record[0]) == "" || isComment(record[0])
 	}
-	return !slices.ContainsFunc(record, func(field string) bool { return field != "" })
+	if c.dialect.delimiter == '|' && !c.table.key.stated && markdownRule.MatchString(strings.Join(record, "|")) {
+		return true
+	}
+	return !slices.ContainsFunc(record, func(field string) bool { return field != "" }) ||
+		c.dialect.padded && filled(record) == 0
 }
 
 // adoptHeader reports whether a record is the header of a further file that was joined to this one. Its
-// order of columns and its forms then apply to the following rows.
-func (c *csvReader) adoptHeader(record []string) bool {
+// order of columns, its forms and its blanks then apply to the following rows.
+//
+// If the present header states its forms, as that of an export does, the record must do so too: the export
+// may have the key "key" with the value "value".
+func (c *csvReader) adoptHeader(record []string, line int) bool {
 	t := c.table.repeatedBy(record, c.opts)
+	if first, commented := strings.CutPrefix(record[0], commentMark); t == nil && commented && !c.table.key.stated {
+		t = c.table.repeatedBy(append([]string{first}, record[1:]...), c.opts)
+	}
 	if t == nil {
 		return false
 	}
-	if !c.repeated {
-		c.notes = append(c.notes, fmt.Sprintf("line %d repeats the header, and such lines are no rows", c.line))
+	if c.table.key.stated && !t.key.stated || c.table.values[0].stated && !t.values[0].stated {
+		if !c.doubted {
+			c.notes = append(c.notes, fmt.Sprintf("line %d is read as a row, because it names no forms; "+
+				"if it is the header of a joined file, delete its key and import that file alone", line))
+		}
+		c.doubted = true
+		return false
 	}
-	c.table, c.repeated = t, true
+	if !c.repeated {
+		c.notes = append(c.notes, fmt.Sprintf("line %d repeats the header, and such lines are no rows", line))
+	}
+	sep := c.dialect.delimiter
+	_, d, _ := split(strings.Join(record, string(rune(sep))), sep) // only the blanks matter
+	c.records.TrimLeadingSpace = c.records.TrimLeadingSpace || d.spaced
+	c.table, c.dialect.padded, c.repeated = t, d.padded, true
 	return true
 }
 

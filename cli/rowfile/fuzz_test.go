@@ -12,7 +12,8 @@ import (
 // Rows of any file that can be read are the same when this program has written them to a file of its own.
 func FuzzRows(f *testing.F) {
 	for _, text := range []string{
-		"key,value,encoding\na,b,escaped\n", "id;name\n1;x\n", "\xef\xbb\xbfkey,value\na,b", "key\tvalue\n\"a\"\"\",b\n",
+		"key,value,encoding\na,b,escaped\n", "id;name\n1;x\n", "# key,value\na,\n# b,1\nkey, value\n",
+		"\xef\xbb\xbfkey,value\na,b", "key\tvalue\n\"a\"\"\",b\n",
 		`{"key":"a","value":"\u0000","encoding":"escaped"}`, `{"key":"6162","value":"","encoding":"hex"}`,
 	} {
 		f.Add(text, true)

@@ -2,7 +2,9 @@ package rowfile
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/csv"
+	stderrors "errors"
 	"io"
 	"slices"
 	"strings"
@@ -14,13 +16,17 @@ import (
 )
 
 // The header of a table is its first line that names the columns of the keys and values, with any delimiter.
-// Reports and spreadsheets put titles and comments above it.
+// Reports and spreadsheets put titles and comments above it. Some programs write the header itself as a
+// comment, so a comment that names the columns is the header if no other line is.
 
 const (
 	// mostTitles is the number of lines that may precede the header, and longestHeader the bytes of them all.
 	mostTitles    = 30
 	longestHeader = 256 << 10
 )
+
+// commentMark begins a comment that may have delimiters. A row may begin with # alone, as in "#42,open".
+const commentMark = "# "
 
 // dialect is the way in which a file writes its records.
 type dialect struct {
@@ -62,15 +68,17 @@ func isComment(line string) bool {
 	return strings.HasPrefix(line, "#") || strings.HasPrefix(line, "//") || strings.HasPrefix(line, "```")
 }
 
-// headerSearch reads the lines up to the header, and none after it.
+// headerSearch reads the lines up to the header. Afterwards r begins with the line that follows it.
 type headerSearch struct {
 	r    *bufio.Reader
 	opts Options
-	room int // the bytes that may still be read
+	room int    // the bytes that may still be read
+	read []byte // those that were read
 	// lines is the number of lines that were read, and loneCR is set if the last one ended with CR alone.
-	lines  int
-	loneCR bool
-	titles []numbered
+	lines   int
+	loneCR  bool
+	titles  []numbered
+	comment numbered // the last one
 	// wrong is the reason why the widest line is no header. widest is the number of its fields.
 	wrong  *RowError
 	widest int
@@ -83,10 +91,11 @@ type numbered struct {
 
 // find returns the table of the header.
 func (h *headerSearch) find() (*table, dialect, error) {
+	var commented *headerSearch // the state after a comment that names the columns
 	for h.lines <= mostTitles {
 		first := h.lines + 1
 		text, err := h.next()
-		if err == io.EOF || err != nil && h.wrong != nil {
+		if err == io.EOF || err != nil && h.room == 0 && (h.wrong != nil || commented != nil) {
 			break
 		}
 		if err != nil {
@@ -96,7 +105,15 @@ func (h *headerSearch) find() (*table, dialect, error) {
 			h.opts.Delimiter = d
 			continue
 		}
-		if strings.Trim(text, " "+delimiters) == "" || strings.HasPrefix(text, "# ") {
+		if strings.Trim(text, " "+delimiters) == "" {
+			continue
+		}
+		if strings.HasPrefix(text, commentMark) {
+			h.comment = numbered{text, first}
+			if t, _ := h.tryComment(); t != nil && (commented == nil || len(commented.titles) == len(h.titles)) {
+				state := *h
+				commented = &state
+			}
 			continue
 		}
 		if t, d := h.try(numbered{text, first}); t != nil {
@@ -104,10 +121,25 @@ func (h *headerSearch) find() (*table, dialect, error) {
 		}
 		h.titles = append(h.titles, numbered{text, first})
 	}
+	if commented != nil {
+		commented.r = bufio.NewReader(io.MultiReader(bytes.NewReader(h.read[len(commented.read):]), h.r))
+		*h = *commented
+		t, d := h.tryComment()
+		return t, d, h.checkTitles(t, d)
+	}
 	if h.wrong == nil {
 		h.wrong = &RowError{Line: 1, Err: errors.New("the file is empty; a CSV begins with key,value, or with the names of its columns")}
 	}
 	return nil, dialect{}, h.wrong
+}
+
+// tryComment returns the table that the last comment describes with or without its mark, or nil.
+func (h *headerSearch) tryComment() (*table, dialect) {
+	aside := headerSearch{opts: h.opts} // why a comment is no header is of no interest
+	if t, d := aside.try(h.comment); t != nil {
+		return t, d
+	}
+	return aside.try(numbered{text: strings.TrimPrefix(h.comment.text, commentMark)})
 }
 
 // next returns the next line. It includes the following ones while a quoted field is open.
@@ -115,6 +147,9 @@ func (h *headerSearch) next() (string, error) {
 	var line []byte
 	for quoted := false; ; h.room-- {
 		b, err := h.r.ReadByte()
+		if err == nil {
+			h.read = append(h.read, b)
+		}
 		switch {
 		case err == io.EOF && len(line) > 0:
 			h.lines++
@@ -162,6 +197,11 @@ func (h *headerSearch) try(l numbered) (*table, dialect) {
 		if err == nil {
 			return t, d
 		}
+		if above, _, _ := split(h.comment.text, d.delimiter); stderrors.As(err, new(unnamedError)) &&
+			h.comment.line == l.line-1 && len(above) == len(fields) {
+			err = errors.Errorf("the header may be %q, or %q above it: --key-column must name a column of the right one",
+				form.Shorten(l.text), form.Shorten(h.comment.text))
+		}
 		if n := filled(fields); h.wrong == nil || n > h.widest {
 			h.wrong, h.widest = &RowError{Line: l.line, Err: err}, n
 		}
@@ -173,9 +213,13 @@ func (h *headerSearch) try(l numbered) (*table, dialect) {
 func (h *headerSearch) checkTitles(t *table, d dialect) error {
 	for _, title := range h.titles {
 		fields, _, err := split(title.text, d.delimiter)
-		if err == nil && !isComment(title.text) && filled(fields) == len(t.names) && len(t.names) > 1 {
+		if err != nil || isComment(title.text) || filled(fields) < 2 {
+			continue
+		}
+		if filled(fields) == len(t.names) || t.checkWidth(fields) == nil {
 			return &RowError{Line: h.lines, Err: errors.Errorf("line %d above it, %q, may be a title or a row: "+
-				"begin a title with #, or move a row below the header", title.line, form.Shorten(title.text))}
+				"begin a title with #, or move a row below the header; if the header is another line, "+
+				"--key-column must name one of its columns", title.line, form.Shorten(title.text))}
 		}
 	}
 	return nil

@@ -99,6 +99,9 @@ func newTable(header []string, opts Options) (t *table, err error) {
 // meaningful are names of columns that would change how a key or its value is stored.
 var meaningful = []string{"encoding", "ttl", "expires"}
 
+// unnamedError is the error for a header whose key column the user must name.
+type unnamedError struct{ error }
+
 // choose completes options that name no columns.
 func (t *table) choose(columns []column, opts Options) (Options, error) {
 	has := func(name string) bool { return slices.Contains(t.names, name) }
@@ -125,9 +128,9 @@ func (t *table) choose(columns []column, opts Options) (Options, error) {
 		t.note("the keys are those of column " + opts.KeyColumn + ", and the other columns are the value")
 	default:
 		example := append(columns, column{name: "NAME"})[0]
-		return opts, errors.Errorf("the columns are %s; the header must be key,value or key:FORM,value:FORM, "+
+		return opts, unnamedError{errors.Errorf("the columns are %s; the header must be key,value or key:FORM,value:FORM, "+
 			"or --key-column and --value-column must say which columns are meant, such as --key-column %s",
-			list(columns), form.Shorten(example.name))
+			list(columns), form.Shorten(example.name))}
 	}
 	return opts, nil
 }
@@ -136,9 +139,7 @@ func (t *table) note(choice string) {
 	t.notes = append(t.notes, choice+"; --key-column and --value-column choose others")
 }
 
-// repeatedBy returns the table of a record that has this table's names, or nil. If this header names its
-// forms, as that of an export does, the record must do so too: the export may have the key "key" with the
-// value "value".
+// repeatedBy returns the table of a record that has this table's names, or nil.
 func (t *table) repeatedBy(record []string, opts Options) *table {
 	namesKey := func(field string) bool {
 		name, _, _ := strings.Cut(strings.TrimPrefix(field, orderMark), ":")
@@ -149,9 +150,6 @@ func (t *table) repeatedBy(record []string, opts Options) *table {
 	}
 	next, err := newTable(record, opts)
 	if err != nil || !slices.Equal(next.names, t.names) {
-		return nil
-	}
-	if t.key.stated && !next.key.stated || t.values[0].stated && !next.values[0].stated {
 		return nil
 	}
 	return next
@@ -204,18 +202,39 @@ func list(columns []column) string {
 // sums are what a spreadsheet has in the first cell of the line below its rows.
 var sums = []string{"total", "totals", "subtotal", "grand total", "sum"}
 
-// row converts a record.
-func (t *table) row(record []string) (row Row, err error) {
+func isSum(cell string) bool { return slices.Contains(sums, strings.ToLower(strings.Trim(cell, " :"))) }
+
+// checkWidth returns an error if a record has too few fields, or a value in a column without a name.
+func (t *table) checkWidth(record []string) error {
 	if len(record) < t.width || len(t.nameless) == 0 && filled(record[t.width:]) > 0 {
-		return row, errors.Errorf("it has %d fields, and the header has %d", len(record), t.width)
+		return errors.Errorf("it has %d fields, and the header has %d", len(record), t.width)
 	}
 	for i := range record {
 		_, nameless := slices.BinarySearch(t.nameless, i)
 		if (nameless || i >= t.width) && strings.TrimSpace(record[i]) != "" {
-			return row, errors.Errorf("it has %q in column %d, which has no name", form.Shorten(record[i]), i+1)
+			return errors.Errorf("it has %q in column %d, which has no name", form.Shorten(record[i]), i+1)
 		}
 	}
-	if id := record[t.key.index]; t.byID && slices.Contains(sums, strings.ToLower(strings.Trim(id, " :"))) {
+	return nil
+}
+
+// doubt returns the error for a line that may be something else than a row. Below a header that states the
+// form of the keys, as that of an export does, such lines are rows.
+func (t *table) doubt(what string) error {
+	name := form.Shorten(t.key.name)
+	return errors.Errorf("it may be %s and no row: delete it, or if it is a row, write %s:%s for %s in each header",
+		what, name, t.key.form, name)
+}
+
+// row converts a record.
+func (t *table) row(record []string) (row Row, err error) {
+	if err := t.checkWidth(record); err != nil {
+		return row, err
+	}
+	if !t.key.stated && len(t.names) > 1 && strings.TrimSpace(record[t.key.index]) == t.key.name {
+		return row, t.doubt("the header of another table")
+	}
+	if id := record[t.key.index]; t.byID && !t.key.stated && isSum(id) {
 		return row, errors.Errorf("its id is %q, so it may be a sum and no row: delete it, or say --key-column id", id)
 	}
 	if t.expires >= 0 {
