@@ -54,10 +54,10 @@ type need struct {
 
 // rights returns what the caller may do, or nil if nothing is checked.
 func (c *call) rights() *access.Rights {
-	rules := c.state.rules
-	if c.name != "" && c.r.Header["Authorization"] != nil {
-		rules = c.state.tokenRules
+	if c.name != "" && c.r.Header["Authorization"] != nil { // a token is never a member, whatever its name
+		return c.state.tokenRules.Of(c.name)
 	}
+	rules := c.state.rules
 	if rules == nil || slices.Contains(c.state.Members, c.name) {
 		return nil
 	}

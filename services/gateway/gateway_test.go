@@ -177,6 +177,14 @@ func TestTokensAndTheAgeOfGrants(t *testing.T) {
 	require.Error(t, new(state).usable(false, now))
 }
 
+func TestATokenHasNoRightsOfAMember(t *testing.T) {
+	c := &call{state: newState(api.Gateway{Members: []string{"store"}}, time.Time{}), r: new(http.Request), name: "store"}
+	read := need{keys: [][]byte{[]byte("k")}}
+	require.NoError(t, c.check(space{}, read), "the certificate")
+	c.r.Header = http.Header{"Authorization": {"Bearer a"}}
+	require.Error(t, c.check(space{}, read))
+}
+
 func testFeed(raw bool) *feed { return newFeed(feedName{space: space{raw: raw}}, 0, 0) }
 
 func changed(key string, commitTS uint64, size int) watch.Change {

@@ -188,6 +188,9 @@ func testRights(t *testing.T, s *secured) {
 	for _, name := range []string{"cluster", "ann", "writer", "reader", "partial", "plain", "other", "stranger"} {
 		files := s.issue(name)
 		callers := []api{s.as(files, ""), s.as(rpc.Files{}, s.token(name))}
+		if name == "cluster" { // only the certificate of a member needs no grant
+			callers = callers[:1]
+		}
 		for prefix, keyspace := range map[string]string{"": "", "/keyspaces/shop/txn": "shop", "/keyspaces/shop/raw": "shop"} {
 			raw := strings.HasSuffix(prefix, "raw")
 			client, unopened := openTiKV(t, s.PD(), keyspace, raw, files)
