@@ -99,7 +99,8 @@ func (c *Cluster) checkPlaintext(ctx context.Context, place *storage.Place, allo
 	stores, err := c.pd.Stores(ctx)
 	if slices.ContainsFunc(stores, func(s api.Store) bool { return s.Status.Encryption.On() }) {
 		return misuseError{errors.New("the stores encrypt their data, and this backup would be plaintext: encrypt it " +
-			"with --crypter.key-file, whose key `shoal ctl backup --new-key FILE` creates, or allow that with --plaintext")}
+			"with --crypter.key-file, whose key `shoal ctl backup --new-key FILE` creates, at a URL without plaintext " +
+			"backups, or allow that with --plaintext")}
 	}
 	return err
 }

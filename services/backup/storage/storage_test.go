@@ -248,6 +248,7 @@ func TestKeys(t *testing.T) {
 	require.ErrorAs(t, err, new(*KeyError))
 
 	require.ErrorContains(t, p.CheckKey(Object{Name: "x"}), "is not encrypted")
+	require.ErrorContains(t, p.CheckKey(Object{Name: "x"}), "leave the flag out")
 	require.ErrorContains(t, open(t, dir, Options{}).CheckKey(Object{Name: "x", Encrypted: true}), "--crypter.key-file")
 	require.NoError(t, os.WriteFile(file, []byte("AGE-SECRET-KEY-1MARKED\n"), 0o600))
 	_, err = ReadKeys(file)
