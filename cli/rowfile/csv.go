@@ -39,8 +39,8 @@ type entry struct {
 	err  error
 	// joined is set if a repeated header precedes it.
 	joined bool
-	// ifJoined is its error if a header follows it, and ifLast if the file ends with it. Titles and footers stand
-	// there, and in any other place the same line is a row.
+	// ifJoined is its error if a header follows it, and ifLast if the file ends with it. Titles and footers
+	// stand there, and in any other place the same line is a row.
 	ifJoined, ifLast error
 }
 
