@@ -329,6 +329,10 @@ func (f *following) tend(ctx context.Context) error {
 	defer cancel()
 	f.tended = time.Now()
 	f.State(f.state)
+	// An administrator may turn encryption on while the log runs.
+	if err := f.checkPlaintext(ctx, f.log.m.place, f.Plaintext); stderrors.As(err, new(misuseError)) {
+		return err
+	}
 	if err := f.check(ctx, f.log.m); stderrors.As(err, new(otherDataError)) {
 		return err
 	}

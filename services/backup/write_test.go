@@ -23,6 +23,11 @@ func TestPlaintextBackupOfEncryptedStoresIsRefused(t *testing.T) {
 		c, place := &Cluster{pd: pd}, placeOf(t, t.TempDir())
 		require.NoError(t, c.checkPlaintext(t.Context(), place, true))
 		require.Equal(t, refused, errors.As(c.checkPlaintext(t.Context(), place, false), new(misuseError)), method)
+		if refused {
+			running := following{Cluster: c, log: &Changes{m: &Manifest{place: place}}}
+			running.State = func(LogState) {}
+			require.ErrorContains(t, running.tend(t.Context()), "would be plaintext")
+		}
 		scheduler.Close()
 	}
 }
