@@ -19,3 +19,8 @@ export function checkOptions<T>(options: T, ...lists: string[][]): T {
   }
   return options;
 }
+
+/** Refuses an object after a call's last parameter. Other values pass, because `map` appends an index. */
+export function refuseOptions(extra: unknown): void {
+  if (typeof extra === "object" && extra !== null) checkOptions(extra);
+}

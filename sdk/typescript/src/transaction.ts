@@ -1,7 +1,9 @@
+/* eslint-disable prefer-rest-params -- a rest parameter would let TypeScript pass options too */
+
 import { InvalidError } from "./errors.js";
 import type { Lease } from "./lease.js";
 import type { Lock } from "./locks.js";
-import { checkOptions, PUT, RANGE, SCAN } from "./options.js";
+import { checkOptions, PUT, RANGE, refuseOptions, SCAN } from "./options.js";
 import { combine, type Run } from "./run.js";
 import { deleteRange, inSteps, scan, type Entry, type Row, type ScanOptions } from "./scan.js";
 import * as values from "./values.js";
@@ -33,12 +35,14 @@ export class Snapshot {
 
   /** Returns the value of a key, or undefined if it is absent. */
   async get(key: Data): Promise<Buffer | undefined> {
+    this.run.step(() => refuseOptions(arguments[1]));
     return (await this.getMany([key]))[0];
   }
 
   /** Returns the values of keys in their order, with one request for up to 1,000. */
   getMany(keys: readonly Data[]): Promise<(Buffer | undefined)[]> {
     return this.run.asyncStep(async () => {
+      refuseOptions(arguments[1]);
       if (!Array.isArray(keys)) throw new InvalidError("getMany takes an array of keys");
       return (await this.run.get(keys.map(values.toKey), this.#conflicts)).map((stored) => stored.value);
     });
@@ -47,6 +51,7 @@ export class Snapshot {
   /** Works like `get`, and also returns the version of the value. */
   getEntry(key: Data): Promise<Entry | undefined> {
     return this.run.asyncStep(async () => {
+      refuseOptions(arguments[1]);
       const name = values.toKey(key);
       const [stored] = await this.run.get([name], this.#conflicts);
       return stored?.value && { key: values.bytesOf(name), value: stored.value, version: stored.version };
@@ -100,7 +105,10 @@ export class Transaction extends Snapshot {
 
   /** Deletes a key, which may be absent. */
   delete(key: Data): void {
-    this.run.step(() => this.run.write(values.toKey(key), {}));
+    this.run.step(() => {
+      refuseOptions(arguments[1]);
+      this.run.write(values.toKey(key), {});
+    });
   }
 
   /** Deletes the keys that a scan finds, so it must be awaited. Each of them counts as a write. */
@@ -110,21 +118,22 @@ export class Transaction extends Snapshot {
 
   /** Adds to a decimal integer of 64 bits. An absent key counts as 0. It does not read the key. */
   add(key: Data, n: bigint | number = 1): void {
-    this.#compute(key, "add", n);
+    this.#compute(key, "add", n, arguments[2]);
   }
 
   /** Raises an integer to n, if it is less or absent. Like `add`, it does not read the key. */
   max(key: Data, n: bigint | number): void {
-    this.#compute(key, "max", n);
+    this.#compute(key, "max", n, arguments[2]);
   }
 
   /** Lowers an integer to n, if it is greater or absent. Like `add`, it does not read the key. */
   min(key: Data, n: bigint | number): void {
-    this.#compute(key, "min", n);
+    this.#compute(key, "min", n, arguments[2]);
   }
 
-  #compute(name: Data, op: Operation["op"], n: bigint | number): void {
+  #compute(name: Data, op: Operation["op"], n: bigint | number, extra: unknown): void {
     this.run.step(() => {
+      refuseOptions(extra);
       const key = values.toKey(name);
       this.run.write(key, combine(key, this.run.own(key), { op, by: values.int64(n, key) }));
     });

@@ -61,6 +61,10 @@ void test("each call refuses an unknown option", async () => {
     () => db.lease(wrong),
     () => db.update((tx) => tx.put("typo", "1", wrong)),
     () => db.update((tx) => tx.deleteRange(range)),
+    ...(["get", "getEntry", "delete"] as const).map(
+      (name) => () => db.update((tx) => (tx[name] as (...all: unknown[]) => unknown)("typo", wrong)),
+    ),
+    () => db.update((tx) => (tx.add as (...all: unknown[]) => unknown)("typo", 1, wrong)),
     () => db.view((snapshot) => snapshot.scanEntries(range)),
     () => lease.lock("typo", wrong),
     () => lock.release(wrong),
