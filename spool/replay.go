@@ -19,7 +19,7 @@ type Loser struct {
 	Reason string
 	// Accepted is when the spool accepted the row.
 	Accepted time.Time
-	// Force makes Replay write the row even if gc may have removed a later deletion of its key.
+	// Force makes Replay write the row even if its key may have been deleted later.
 	Force bool
 }
 
@@ -34,7 +34,7 @@ type Replayed struct {
 	Written int `json:"written"`
 	// Newer counts the rows that were skipped because their keys have changed since they were accepted.
 	Newer int `json:"newer"`
-	// Collected counts the rows that were skipped because gc may have removed a later deletion of their keys.
+	// Collected counts the rows that were skipped because their keys may have been deleted later.
 	Collected int `json:"collected"`
 	// Refused counts the rows that the cluster does not take, and Refusal is the reason for one of them.
 	Refused int    `json:"refused"`
@@ -117,6 +117,8 @@ func (s *Spool) replayOnce(ctx context.Context, c cluster, losers []Loser) (map[
 		var rows []Row
 		verdicts := make(map[machine.Verdict]int)
 		for i, l := range losers {
+			// An older row belongs to a deleted keyspace with the same name.
+			evidence[i].Deleted = max(evidence[i].Deleted, c.identity().created)
 			if l.Force {
 				evidence[i].Deleted = 0
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	pdgrpc "github.com/shoal-kv/shoal/scheduler/client"
+	"github.com/shoal-kv/shoal/spool/internal/machine"
 	"github.com/shoal-kv/shoal/spool/queue"
 )
 
@@ -29,6 +30,8 @@ type identity struct {
 	queue.Target
 	// whole is the origin of the cluster, and keys that of the client's keys.
 	whole, keys api.Origin
+	// created is the timestamp at which the keyspace was created, or 0.
+	created uint64
 }
 
 // original returns the latest time at which a record can have been written first. A restore commits all rows
@@ -79,6 +82,7 @@ func identify(ctx context.Context, txn *txnkv.Client) (c client, _ error) {
 	defer cancel()
 	keyspace := rawclient.KeyspaceOf(txn)
 	c.Client, c.reached.Target = txn, queue.Target{Cluster: txn.GetClusterID(), Keyspace: keyspace.GetId()}
+	c.reached.created = machine.Timestamp(1000 * keyspace.GetCreatedAt())
 	whole, err := c.history(ctx, "")
 	keys, keysErr := c.history(ctx, keyspace.GetName())
 	c.reached.whole, c.reached.keys = whole.Origin, keys.Origin

@@ -23,7 +23,7 @@ func (c identified) identity() identity { return c.as }
 func TestKeptRowsGoOnlyToTheirOwnKeys(t *testing.T) {
 	at := func(cluster uint64, keyspace uint32, whole, keys uint64) identity {
 		target := queue.Target{Cluster: cluster, Keyspace: keyspace}
-		return identity{target, api.Origin{Cluster: whole}, api.Origin{Cluster: keys}}
+		return identity{Target: target, whole: api.Origin{Cluster: whole}, keys: api.Origin{Cluster: keys}}
 	}
 	own := at(1, 1, 0, 0)
 	for name, c := range map[string]struct {

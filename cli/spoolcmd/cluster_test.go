@@ -193,6 +193,28 @@ func TestARowLosesToADeletionThatGCHasRemoved(t *testing.T) {
 	require.NoError(t, err)
 }
 
+func TestAReplaySparesTheSuccessorOfAKeyspace(t *testing.T) {
+	c := shoaltest.Start(t, shoaltest.Stores(1))
+	pd, err := pdapi.NewSecure(c.PD(), rpc.Files{})
+	require.NoError(t, err)
+	_, err = pd.CreateKeyspace(t.Context(), "shop")
+	require.NoError(t, err)
+	addrs, err := rpc.FreeAddresses("127.0.0.1", 1)
+	require.NoError(t, err)
+	cfg := DefaultConfig()
+	cfg.Addr, cfg.PD, cfg.DataDir, cfg.Keyspace, cfg.Security = addrs[0], c.PD(), t.TempDir(), "shop", Security{}
+	s, err := start(cfg, zap.NewNop())
+	require.NoError(t, err)
+	defer s.Close()
+	old := []spool.Loser{{Row: numbered("k", 1, "v")[0], Accepted: time.Now().Add(-time.Hour)}}
+	var done spool.Replayed
+	require.Eventually(t, func() bool {
+		done, err = s.Replay(t.Context(), old)
+		return err == nil
+	}, time.Minute, 10*time.Millisecond)
+	require.Equal(t, spool.Replayed{Collected: 1}, done)
+}
+
 // hasRecords reports whether a key has records. It also returns true if the store does not answer.
 func hasRecords(ctx context.Context, c *txnkv.Client, key []byte) bool {
 	bo := tikv.NewBackofferWithVars(ctx, 1000, nil)

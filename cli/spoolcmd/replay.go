@@ -28,8 +28,8 @@ Without FILE, it is losers.ndjson in the spool's data directory. The spool must 
 wait. The file stays as it is: move it away afterwards. The command may be repeated, because it skips the rows that it
 has written.
 
-If gc may have removed a later deletion of a row's key, the command skips the row, and fails. With --force it writes
-such rows, which can bring deleted keys back.`,
+If a row's key may have been deleted later, the command skips the row, and fails. That concerns rows from before a deletion
+that gc has removed, a restored backup, or the keyspace's creation. --force writes them, which can bring deleted keys back.`,
 		Example: `  shoal spool replay
   shoal spool replay losers-of-monday.ndjson`,
 		Args: cobra.MaximumNArgs(1),
@@ -54,8 +54,8 @@ such rows, which can bring deleted keys back.`,
 				return errors.Errorf("the cluster refuses %s: %s", countRows(total.Refused), total.Refusal)
 			}
 			if total.Collected > 0 {
-				return errors.Errorf("skipped %s, because their keys may have been deleted later, and gc has removed the "+
-					"records of deletions; --force writes them", countRows(total.Collected))
+				return errors.Errorf("skipped %s, because their keys may have been deleted later: they are older "+
+					"than a deletion that gc has removed, a restored backup, or the keyspace; --force writes them", countRows(total.Collected))
 			}
 			return err
 		},
