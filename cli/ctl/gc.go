@@ -150,10 +150,7 @@ background.`,
   shoal ctl gc run --keep 0s -o json`,
 		Args: cobra.NoArgs, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			switch {
-			case keep < 0:
-				return errors.Errorf("--keep is %s: a safe point in the future would end every transaction; it must be at least 0s", keep)
-			case keep > allTimestamps:
+			if keep > allTimestamps {
 				return errors.Errorf("--keep is %s, longer than there are timestamps: there is nothing to give up", keep)
 			}
 			ctx, stop := opts.interruptible(cmd)
@@ -169,7 +166,7 @@ background.`,
 			return opts.explain(ctx, err)
 		},
 	}
-	cmd.Flags().DurationVar(&keep, "keep", keep, "how much of the past stays readable")
+	cmd.Flags().Var((*days)(&keep), "keep", "how much of the past stays readable")
 	return cmd
 }
 

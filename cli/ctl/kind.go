@@ -29,7 +29,7 @@ const (
 	rawKeys keySet = "raw"
 )
 
-// defaultKeys is the entry in a keyspace's configuration that has the keySet of `keyspace create`.
+// defaultKeys is the entry in a keyspace's configuration that has the keySet of commands without --txn.
 const defaultKeys = "shoal_default_keys"
 
 const txnFlagHelp = "use transactions, or with --txn=false raw keys (default: those that exist, else transactions)"
@@ -168,6 +168,23 @@ func (o *options) keyspaceUsesTxn(ctx context.Context, name string, chosen keySe
 			"choose with --txn or --txn=false", name)
 	}
 	return !raw, errors.Annotatef(err, "cannot find out which keys keyspace %q has (--txn and --txn=false need not ask)", name)
+}
+
+// recordRawKeys makes raw keys the default of a keyspace that is about to lose them all. Otherwise the import
+// that fills it again would write transactions, which its clients do not read.
+func (o *options) recordRawKeys(ctx context.Context, name string) error {
+	scheduler, err := o.scheduler(ctx)
+	if err != nil {
+		return err
+	}
+	if k, err := scheduler.Keyspace(ctx, name); err != nil || k.Config[defaultKeys] != "" {
+		return err
+	}
+	pd, err := o.api()
+	if err == nil {
+		_, err = pd.ConfigureKeyspace(ctx, name, defaultKeys, string(rawKeys))
+	}
+	return err
 }
 
 // hasKeys reports whether one of a keyspace's two sets has a key.

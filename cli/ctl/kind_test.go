@@ -104,7 +104,10 @@ func TestCommandsFindTheKeysOfAKeyspace(t *testing.T) {
 	require.Equal(t, "1\n", ctl(t, "kv", "get", "raw", "--keyspace", "shop"), "only raw keys are left")
 	ctl(t, "kv", "del", "--all", "--keyspace", "shop")
 	ctl(t, "kv", "put", "new", "1", "--keyspace", "shop")
-	require.Equal(t, "1\n", ctl(t, "kv", "get", "new", "--keyspace", "shop", "--txn"), "an empty keyspace gets transactions")
+	require.Equal(t, "1\n", ctl(t, "kv", "get", "new", "--keyspace", "shop", "--txn=false"), "the emptied keyspace stays raw")
+	ctl(t, "keyspace", "create", "empty")
+	ctl(t, "kv", "put", "new", "1", "--keyspace", "empty", "--ttl", "1d")
+	require.Equal(t, "1\n", ctl(t, "kv", "get", "new", "--keyspace", "empty", "--txn"), "an empty keyspace gets transactions")
 
 	require.Contains(t, ctl(t, "keyspace", "create", "cache", "--txn=false"), "raw keys")
 	ctl(t, "kv", "put", "new", "1", "--keyspace", "cache")

@@ -295,7 +295,7 @@ With --lease the key of a transaction is deleted when that lease ends. A command
 			return k.done(cmd, k.put(cmd, parsed[0], value, seconds))
 		},
 	}
-	cmd.Flags().DurationVar(&ttl, "ttl", 0, "`time` after which the key expires, in whole seconds: 90s, 30m, 24h")
+	cmd.Flags().Var((*days)(&ttl), "ttl", "`time` after which the key expires, in whole seconds: 90s, 30m, 24h")
 	cmd.Flags().StringVar(&leaseID, "lease", "", "`ID` of the lease with which the key ends")
 	cmd.MarkFlagsMutuallyExclusive("ttl", "lease")
 	return cmd
@@ -318,7 +318,8 @@ func (k *kv) delCommand() *cobra.Command {
 		Use:   "del KEY…",
 		Short: "Delete keys; one that is not there is no error",
 		Long: `Delete keys; one that is not there is no error. With --prefix all keys that begin with it are deleted, however
-many there are. "shoal ctl kv scan --prefix" shows them before. --all deletes all keys of a keyspace.`,
+many there are. "shoal ctl kv scan --prefix" shows them before. --all deletes all keys of a keyspace.
+If it finds raw keys without --txn=false, it records that later commands use raw keys there too.`,
 		Example: `  shoal ctl kv del hello
   shoal ctl kv del --prefix bench/
   shoal ctl kv del --all --keyspace shop # in a cluster with this keyspace
@@ -369,6 +370,11 @@ func (k *kv) deleteRange(cmd *cobra.Command, doomed keyrange.Range) error {
 	ctx, stop := k.interruptible(cmd) // there may be many regions, each of which gets a request of its own
 	defer stop()
 	return k.withKV(ctx, func(r records) error {
+		if all := len(doomed.Start) == 0; all && !k.txn && k.choice() == "" {
+			if err := k.recordRawKeys(ctx, k.keyspace); err != nil {
+				warnOf(cmd, "later commands need --txn=false, because the emptied keyspace is not recorded as raw: "+err.Error())
+			}
+		}
 		return errors.Annotate(undetermined(ctx, r.delRange(ctx, doomed)),
 			"some of the keys may be deleted; the same command deletes the rest")
 	})

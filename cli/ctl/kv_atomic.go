@@ -186,7 +186,7 @@ one, so it counts within a window of time. --ttl is not for raw keys.
 			return k.print(cmd.OutOrStdout(), p, nil)
 		},
 	}
-	cmd.Flags().DurationVar(&ttl, "ttl", 0, "`time` after which a new counter expires, in whole seconds: 90s, 30m, 24h")
+	cmd.Flags().Var((*days)(&ttl), "ttl", "`time` after which a new counter expires, in whole seconds: 90s, 30m, 24h")
 	return cmd
 }
 

@@ -288,7 +288,7 @@ func (c txnCluster) gc(t *testing.T) {
 	require.Contains(t, ctl(t, "gc"), "no collection since this scheduler leads")
 	ctl(t, "kv", "put", "gc", "old")
 	ctl(t, "kv", "put", "gc", "new")
-	for keep, want := range map[string]string{"-1s": "a safe point in the future", "1000000h": "nothing to give up"} {
+	for keep, want := range map[string]string{"-1s": "it must be a duration", "40000d": "nothing to give up"} {
 		_, err := runWith("", "gc", "run", "--keep", keep)
 		require.ErrorContains(t, err, want)
 	}

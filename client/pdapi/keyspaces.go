@@ -44,6 +44,12 @@ func (c *Client) SetKeyspaceState(ctx context.Context, name string, to api.Keysp
 	return res, leading(c.doAt(ctx, http.MethodPut, keyspacePath(name)+"/state", change, &res))
 }
 
+// ConfigureKeyspace sets an item of a keyspace's configuration.
+func (c *Client) ConfigureKeyspace(ctx context.Context, name, item, value string) (res api.Keyspace, err error) {
+	change := api.ConfigureKeyspace{Config: map[string]*string{item: &value}}
+	return res, leading(c.doAt(ctx, http.MethodPatch, keyspacePath(name)+"/config", change, &res))
+}
+
 // LimitKeyspace changes limits of a keyspace.
 func (c *Client) LimitKeyspace(ctx context.Context, name string, change api.LimitKeyspace) (
 	res api.Keyspace, err error,

@@ -57,6 +57,9 @@ func parseTime(text string, now time.Time) (time.Time, bool) {
 	if ago, err := ParseDuration(strings.TrimSuffix(text, " ago")); err == nil {
 		return now.Add(-ago), true
 	}
+	if strings.HasPrefix(text, " ") { // "$DAY $TIME" without a day must not mean today
+		return time.Time{}, false
+	}
 	text = strings.Replace(text, " UTC", " Z", 1)
 	for _, dated := range []string{text, now.Local().Format(time.DateOnly) + " " + text} {
 		for _, layout := range timeLayouts {

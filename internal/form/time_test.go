@@ -34,7 +34,7 @@ func TestEachPrintedTimeIsAccepted(t *testing.T) {
 	m, err := ParseMoment(fmt.Sprint(ts), now)
 	require.NoError(t, err)
 	require.Equal(t, Moment{Timestamp: ts, Exact: true}, m)
-	for _, text := range []string{"", "-1h", "yesterday", "2026-01-31", "2026-01-31 14:59:00 EST", "9999-01-01 00:00:00"} {
+	for _, text := range []string{"", "-1h", "yesterday", "2026-01-31", "2026-01-31 14:59:00 EST", "9999-01-01 00:00:00", " 14:59:00"} {
 		_, err := ParseMoment(text, now)
 		require.Error(t, err, text)
 	}
