@@ -193,7 +193,7 @@ spool's data directory. The reasons are:
 
   newer       the key has a newer value, or was deleted later
   refused     the cluster never takes the row, for instance because its key is too long
-  collected   the key may have been deleted later, and gc or a restore has removed the record of that
+  collected   the key may have been deleted later, and gc or a restore has removed that record
   expired     the row has waited for longer than --max-age
   purged      "shoal spool purge" has given it up
   unreadable  the disk has damaged the row, which is not in the file
