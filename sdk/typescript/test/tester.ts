@@ -180,7 +180,7 @@ class Call {
         return on.put(key, bytes(order.value), options);
       }
       case "delete":
-        return on.delete(key, this.#limit);
+        return on.delete(key, call);
       case "delete-range":
         return void (await on.deleteRange({ ...bounds(order), ...call }));
       case "add":
