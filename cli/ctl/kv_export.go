@@ -117,7 +117,7 @@ func (e *export) run(cmd *cobra.Command, name string) (err error) {
 	}
 	p.summary()
 	if e.leased > 0 {
-		cmd.PrintErrf("left out %s of leases, which nobody would renew after an import\n", form.Count(e.leased, "key"))
+		cmd.PrintErrf("left out %s of leases, which no program would renew after an import\n", form.Count(e.leased, "key"))
 	}
 	if e.output == asJSON && name != "-" {
 		o := p.outcome()

@@ -53,7 +53,7 @@ type table struct {
 	// names are those of the other columns, sorted and in lower case.
 	names []string
 	notes []string
-	// byID is set if the key is the column id, although nobody has named it.
+	// byID is set if the key is the column id, although no option names it.
 	byID bool
 }
 
