@@ -44,14 +44,14 @@ func TestDB(t *testing.T) {
 	c := shoaltest.Start(t, shoaltest.Stores(1))
 	db, other := open(t, c), open(t, c)
 	require.NoError(t, db.Put(t.Context(), []byte("first"), []byte("1")))
-	split(t, c, "model/3", "model/6", "room/wide/m", "count/m", "doomed/1500", "extreme/m")
+	split(t, c, "model/3", "model/6", "room/wide/m", "count/m", "doomed/1500", "extreme/m", "kept/m")
 	for name, test := range map[string]func(*testing.T, *shoal.DB, *shoal.DB){
 		"model": testAgainstAModel, "phantom": testPhantoms, "counter": testCounters, "errors": testErrors,
 		"contended": testAContendedKey, "history": testHistoryAndWatch, "locks": testLocks, "expiry": testExpiry,
 		"no limit": testTheGreatestLimit, "late conflict": testAContextThatEndsDuringACommit,
 		"empty": testEmptyValues, "delete range": testDeleteRange, "versions": testVersionsAndAttempts,
 		"snapshot": testReadsWithoutAConflict, "extremes": testMaxAndMin, "window": testACounterThatExpires,
-		"deleted lock":  testAHolderLearnsOfADeletion,
+		"deleted lock": testAHolderLearnsOfADeletion, "kept lease": testACounterKeepsItsLease,
 		"failed unlock": testALockAfterAFailedUnlock, "future watch": testAWatchFromTheFuture,
 		"silent scheduler": func(t *testing.T, _, _ *shoal.DB) { testASilentFirstScheduler(t, c.PD()) },
 		"handovers":        func(t *testing.T, _, _ *shoal.DB) { testHandovers(t, c) },

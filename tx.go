@@ -32,7 +32,7 @@ type Tx struct {
 	peeks    bool
 	attempt  int
 	onCommit []func(Timestamp)
-	// expiring has the puts with a lease or a TTL that no later write has replaced, by key.
+	// expiring has the puts with a lease or a TTL that no later put or delete has replaced, by key.
 	expiring map[string]lease.Put
 }
 

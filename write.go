@@ -109,12 +109,12 @@ func checkBounded(r Range) error {
 	return nil
 }
 
-// Add adds n to a value that is a decimal int64, such as "-42". An absent key counts as 0, and the key
-// becomes permanent. If the value is no such number, or the sum exceeds 64 bits, the commit fails with
+// Add adds n to a value that is a decimal int64, such as "-42". An absent key counts as 0, and a key
+// with a TTL or a lease keeps it. If the value is no such number, or the sum exceeds 64 bits, the commit fails with
 // [ErrNotInteger].
 //
-// Add does not read the key, so transactions within one region that add to the same counter have no
-// conflicts. A later Get of the key returns the sum, and is a read like any other.
+// Add does not read the key, so transactions within one region that add to the same permanent counter have
+// no conflicts. A later Get of the key returns the sum, and is a read like any other.
 func (tx *Tx) Add(key []byte, n int64) error {
 	return tx.write(keyclient.Write{Op: atomicpb.Add, Key: bytes.Clone(key), By: n})
 }
@@ -137,11 +137,23 @@ func (tx *Tx) write(w keyclient.Write) error {
 	if err := tx.fail(checkKey(w.Key)); err != nil {
 		return err
 	}
-	delete(tx.expiring, string(w.Key))
 	if w.Op.Computes() {
-		return tx.db.public(tx.ctx, tx.txn.Compute(tx.ctx, w))
+		return tx.compute(w)
 	}
+	delete(tx.expiring, string(w.Key))
 	return tx.db.public(tx.ctx, tx.txn.Write(w))
+}
+
+// compute buffers an Add, a Max or a Min. An earlier put of its key keeps its TTL or lease.
+func (tx *Tx) compute(w keyclient.Write) error {
+	err := tx.txn.Compute(tx.ctx, w)
+	if put, expires := tx.expiring[string(w.Key)]; expires && err == nil {
+		own := []keyclient.Row{{Key: w.Key}}
+		err = tx.txn.Peek(tx.ctx, own)
+		put.Value = own[0].Value
+		tx.expiring[string(w.Key)] = put
+	}
+	return tx.db.public(tx.ctx, err)
 }
 
 // Put is [Tx.Put] in a transaction of its own.

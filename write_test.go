@@ -103,3 +103,29 @@ func testACounterThatExpires(t *testing.T, db, _ *shoal.DB) {
 	_, err := db.AddWithTTL(ctx, busy, 1, 0)
 	require.ErrorIs(t, err, shoal.ErrInvalid)
 }
+
+func testACounterKeepsItsLease(t *testing.T, db, _ *shoal.DB) {
+	ctx := t.Context()
+	lease, err := db.NewLease(ctx, time.Hour)
+	require.NoError(t, err)
+	leased := shoal.WithLease(lease)
+	for name, change := range map[string]func(tx *shoal.Tx, key []byte) error{
+		"add":     func(tx *shoal.Tx, key []byte) error { return tx.Add(key, 2) },
+		"max":     func(tx *shoal.Tx, key []byte) error { return tx.Max(key, 7) },
+		"regions": func(tx *shoal.Tx, key []byte) error { return errors.Join(tx.Add([]byte("kept/a"), 1), tx.Add(key, 2)) },
+		"mixed":   func(tx *shoal.Tx, key []byte) error { return errors.Join(tx.Add(key, 9), tx.Min(key, 7)) },
+		"own put": func(tx *shoal.Tx, key []byte) error {
+			return errors.Join(tx.Put(key, []byte("6"), leased), tx.Add(key, 1))
+		},
+	} {
+		key := []byte("kept/x/" + name)
+		require.NoError(t, db.Put(ctx, key, []byte("5"), leased))
+		require.NoError(t, db.Update(ctx, func(tx *shoal.Tx) error { return change(tx, key) }), name)
+		require.Equal(t, "7", valueOf(t, db, key), name)
+	}
+	require.NoError(t, lease.Revoke(ctx))
+	left, err := db.DeleteRange(ctx, shoal.Prefix("kept/x/"))
+	require.NoError(t, err)
+	require.Zero(t, left, "keys have outlived their lease")
+	require.Equal(t, "1", valueOf(t, db, []byte("kept/a")))
+}

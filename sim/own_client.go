@@ -11,6 +11,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
 	"github.com/shoal-kv/shoal/client/keyclient"
+	"github.com/shoal-kv/shoal/client/lease"
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/atomicpb"
@@ -38,7 +39,9 @@ type ownTxn struct {
 // own returns the client's instance of Shoal's own client.
 func (cl *client) own() *keyclient.Client {
 	if cl.ownClient == nil {
-		cl.ownClient = keyclient.New(ownEnv{cl}, keyclient.Config{Version: cl.keys.version, Keyspace: cl.keys.id})
+		// No simulated key has a binding, so the client never calls its store of leases.
+		config := keyclient.Config{Version: cl.keys.version, Keyspace: cl.keys.id, Leases: struct{ lease.Store }{}}
+		cl.ownClient = keyclient.New(ownEnv{cl}, config)
 	}
 	return cl.ownClient
 }

@@ -54,7 +54,6 @@ func (k *kv) needTxn(feature string) error {
 
 func (k *kv) apply(cmd *cobra.Command, r *kvclient.Request) (res kvclient.Result, err error) {
 	err = k.withClient(cmd, func(ctx context.Context, c *kvclient.Client) error {
-		r.KeepExpiry = true
 		res, err = c.Apply(ctx, r)
 		return err
 	})

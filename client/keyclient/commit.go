@@ -53,6 +53,10 @@ type committer struct {
 	began time.Duration
 	// lockReads is set if a store cannot validate, so that the keys that were read must be locked instead.
 	lockReads bool
+	// options are those of expiryOptions. keepsBindings is set if Writes ends with the bindings of computed keys,
+	// out of order. These are for the values that the client has computed, so no store may compute others.
+	options       uint64
+	keepsBindings bool
 	// above is 0 unless the transaction has locks in other regions. Then a commit above this timestamp is also
 	// above the versions of all readers that have missed these locks. It does not exceed the timestamps that the
 	// scheduler has issued.
@@ -91,6 +95,7 @@ func (c *Client) Commit(ctx context.Context, txn Commit) (commitTS uint64, err e
 			return x.agree(0, err)
 		}
 	}
+	x.options = x.expiryOptions()
 	x.lockReads = now < time.Duration(c.oldStoreUntil.Load()) && x.canLockReads()
 	if x.isSmall() {
 		commitTS, err = x.commitAtOnce()
@@ -190,9 +195,9 @@ func (x *committer) commitAtOnce() (uint64, error) {
 		return &kvrpcpb.RawCoprocessorRequest{Context: to, CoprName: atomicpb.Name, Data: command.Encode()}
 	}
 	o := x.begin(x.ctx)
-	o.once = true
+	o.once, o.option = true, x.options
 	if x.Sums != nil {
-		o.option = atomicpb.WithSums
+		o.option |= atomicpb.WithSums
 	}
 	for waits := 0; ; waits++ {
 		call, err := o.send(locate, build)

@@ -36,6 +36,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/client/lease"
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/keyspace"
@@ -102,6 +103,9 @@ type Config struct {
 	Version  keyspace.Layout
 	Keyspace uint32
 	Raw      bool
+	// Leases has the bindings of the keys that expire (computed.go). If it is nil, the client marks no value as
+	// permanent, and its additions keep no expiry.
+	Leases lease.Store
 	// CheckEmptyValue is called before a commit with an empty value, and its error rejects the commit. It may
 	// be nil.
 	CheckEmptyValue func(context.Context) error

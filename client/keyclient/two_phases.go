@@ -114,7 +114,7 @@ func (x *committer) commitPrimaryFirst(locked []span, mutations []*kvrpcpb.Mutat
 // validate all reads that no prewrite protects. Otherwise it returns 0.
 func (x *committer) writesAtPrimary() int {
 	r := x.regions.find(x.primary())
-	if r == nil || x.lockReads || x.Repeatable || !x.isSmall() || x.ReadAt != 0 && x.ReadAt < x.Start {
+	if r == nil || x.keepsBindings || x.lockReads || x.Repeatable || !x.isSmall() || x.ReadAt != 0 && x.ReadAt < x.Start {
 		return 0
 	}
 	n := slices.IndexFunc(x.Writes, func(w Write) bool { return !r.Contains(w.Key) })
@@ -147,16 +147,10 @@ func (x *committer) commitPrimaryLast(writes int, others []span, mutations []*kv
 	return first.commitAtOnce()
 }
 
-// mutations returns those of the prewrites, beginning with the primary key. It reads the keys of additions,
-// and the prewrite then fails if they change.
+// mutations returns those of the prewrites, beginning with the primary key.
 func (x *committer) mutations() ([]*kvrpcpb.Mutation, error) {
-	var summands []Row
-	for _, w := range x.Writes {
-		if w.Op.Computes() {
-			summands = append(summands, Row{Key: x.user(w.Key)})
-		}
-	}
-	if err := x.Fill(x.ctx, Snapshot{TS: x.Start}, summands); err != nil {
+	computed, err := x.compute()
+	if err != nil {
 		return nil, err
 	}
 	all := make([]*kvrpcpb.Mutation, 0, len(x.Writes))
@@ -166,14 +160,10 @@ func (x *committer) mutations() ([]*kvrpcpb.Mutation, error) {
 		case atomicpb.Delete:
 			m.Op = kvrpcpb.Op_Del
 		case atomicpb.Add, atomicpb.Max, atomicpb.Min:
-			sum, err := w.Op.Compute(summands[0].Key, summands[0].Value, w.By)
-			if err != nil {
-				return nil, err
-			}
 			if x.Sums != nil {
-				x.Sums[string(summands[0].Key)] = sum
+				x.Sums[string(computed[0].Key)] = computed[0].Next
 			}
-			m.Value, summands = sum, summands[1:]
+			m.Value, computed = computed[0].Next, computed[1:]
 		}
 		all = append(all, m)
 	}
@@ -223,11 +213,12 @@ const (
 func (x *committer) prewrite(keys []span, mutations []*kvrpcpb.Mutation, kind lockKind) error {
 	o, waits, sent := x.begin(x.ctx), 0, time.Duration(0)
 	minCommitTS, size := uint64(0), x.size()
+	o.option = x.options &^ atomicpb.KeepsExpiry
 	switch kind {
 	case pushable:
 		minCommitTS = x.Start + 1
 	case bounded:
-		o.option = atomicpb.WithBound
+		o.option |= atomicpb.WithBound
 	}
 	defer func() { x.mayStillLock = x.mayStillLock || o.lost }()
 	first := x.isSmall() || len(keys) == 1 && keys[0].index == 0

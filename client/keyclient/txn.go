@@ -6,6 +6,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/google/btree"
@@ -248,17 +249,33 @@ func (t *Txn) Replace(key, value []byte) {
 	_ = t.Write(w)
 }
 
-// Compute is Write for an Add, a Max or a Min. No single write has the effect of two different ones, so the
-// second one reads the key.
+// Compute is Write for an Add, a Max or a Min. In general no single write has the effect of two different
+// ones, so the second one reads the key. Both then become the Max or the Min that leads from the stored value
+// to their result. A put of that result would make the key permanent.
 func (t *Txn) Compute(ctx context.Context, w Write) error {
-	if old := t.written(w.Key); old != nil && old.Op.Computes() && old.Op != w.Op {
-		rows := []Row{{Key: w.Key}}
-		if err := t.Fill(ctx, rows); err != nil {
-			return err
-		}
-		t.Replace(w.Key, rows[0].Value)
+	old := t.written(w.Key)
+	if old == nil || !old.Op.Computes() || old.Op == w.Op {
+		return t.Write(w)
 	}
-	return t.Write(w)
+	t.Depend(w.Key)
+	stored := []Row{{Key: w.Key}}
+	if err := t.read(ctx, stored); err != nil {
+		return t.Fail(err)
+	}
+	value, err := old.over(stored[0].Value)
+	if err == nil {
+		value, err = w.Op.Compute(w.Key, value, w.By)
+	}
+	if err != nil {
+		return t.Fail(err)
+	}
+	from, _ := strconv.ParseInt(string(stored[0].Value), 10, 64) // for an absent key, Max and Min are alike
+	w.By, _ = strconv.ParseInt(string(value), 10, 64)
+	if w.Op = atomicpb.Max; w.By < from {
+		w.Op = atomicpb.Min
+	}
+	t.writes.ReplaceOrInsert((*buffered)(&w))
+	return nil
 }
 
 // then combines w with a later Add, Max or Min of its key, and returns one write with the effect of both.

@@ -126,7 +126,7 @@ func (c *Client) attempt(ctx context.Context, r *Request, repeated bool) (_ Resu
 	}
 	leasing := c.beginLeasing(r, s.TS)
 	fence := c.beginFence(r, s.TS)
-	found, err := c.getAll(ctx, s, slices.Concat(reads, leasing.reads(), fence.reads()), r.Admit)
+	found, err := c.getAll(ctx, s, slices.Concat(reads, leasing.reads(), fence.reads(), c.keptBindings(r)), r.Admit)
 	if err != nil {
 		return Result{}, err
 	}
@@ -143,9 +143,6 @@ func (c *Client) attempt(ctx context.Context, r *Request, repeated bool) (_ Resu
 	if err := leasing.keepDeadlines(ctx, before); err != nil {
 		return Result{}, err
 	}
-	if err := leasing.keepExpiries(ctx); err != nil {
-		return Result{}, err
-	}
 	rows, refused := r.evaluate(before)
 	switch {
 	case !r.Writes():
@@ -159,6 +156,9 @@ func (c *Client) attempt(ctx context.Context, r *Request, repeated bool) (_ Resu
 		}
 	}
 	writes, err := leasing.bind(ctx, r.writes(rows))
+	if err == nil {
+		writes, err = c.keepExpiries(ctx, s.TS, r, before, extra, writes)
+	}
 	if err != nil {
 		return Result{}, err
 	}

@@ -18,7 +18,7 @@ func (c *Client) isBlind(ctx context.Context, r *Request) bool {
 		return false
 	}
 	keys := r.Keys()
-	return !r.keepsExpiry() && len(keys) == len(r.Ops) && c.keys.InOneRegion(ctx, keys[0], keys[len(keys)-1])
+	return len(keys) == len(r.Ops) && c.keys.InOneRegion(ctx, keys[0], keys[len(keys)-1])
 }
 
 // applyBlind makes one attempt. It can have a conflict after a split, or at a store of an earlier release.

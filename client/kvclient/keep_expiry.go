@@ -1,7 +1,6 @@
 package kvclient
 
 import (
-	"bytes"
 	"context"
 	"slices"
 
@@ -9,50 +8,58 @@ import (
 	"github.com/shoal-kv/shoal/internal/errcode"
 )
 
-// This file implements Request.KeepExpiry. A store that computes a value does not know whether the key
-// expires: that is in another row, which names the version that it applies to. So the client reads that row,
-// and writes it again together with the new value.
-
-func (r *Request) keepsExpiry() bool { return r.KeepExpiry && r.Computes() }
+// An add, a max or a min keeps the TTL or the lease of its key. This file does that for a request whose
+// values this client computes. For the other requests, package keyclient does it.
 
 // keepingKeys returns the keys that keep their expiry: the request computes their values, and nothing else.
-func (r *Request) keepingKeys() (keys [][]byte) {
-	if !r.keepsExpiry() {
+func (r *Request) keepingKeys() [][]byte {
+	if !r.Computes() {
 		return nil
 	}
-	return slices.DeleteFunc((&Request{Ops: r.Ops}).keys(Add, Max, Min), func(key []byte) bool {
-		return slices.ContainsFunc(r.Ops, func(op Op) bool {
-			return bytes.Equal(op.Key, key) && (op.Kind == Put || op.Kind == Delete || r.expires(op))
-		})
-	})
+	replaced := make(map[string]bool)
+	for _, op := range r.Ops {
+		if op.Kind == Put || op.Kind == Delete || r.expires(op) {
+			replaced[string(op.Key)] = true
+		}
+	}
+	computed := (&Request{Ops: r.Ops}).keys(Add, Max, Min)
+	return slices.DeleteFunc(computed, func(key []byte) bool { return replaced[string(key)] })
 }
 
-// keepExpiries adds a put for each of these keys that has a TTL or a lease.
-func (l *leasing) keepExpiries(ctx context.Context) error {
-	if l == nil {
+// keptBindings returns the rows that keepExpiries needs, which the attempt reads together with its own keys.
+func (c *Client) keptBindings(r *Request) (keys [][]byte) {
+	if c.Raw() {
 		return nil
 	}
-	keys := l.request.keepingKeys()
-	if len(keys) == 0 {
-		return nil
+	for _, key := range r.keepingKeys() {
+		keys = append(keys, lease.BindingKey(key))
 	}
-	ends, err := l.txn.Expiries(ctx, keys)
-	if err != nil {
-		return err
+	return keys
+}
+
+// keepExpiries adds the bindings of computed keys to an attempt's writes. own are the rows of the request's
+// reads, and extra includes those of keptBindings.
+func (c *Client) keepExpiries(ctx context.Context, start uint64, r *Request, own, extra, writes []Row) ([]Row, error) {
+	if c.Raw() || !r.Computes() || len(writes) == 0 {
+		return writes, nil
 	}
-	for _, key := range keys {
-		end, expires := ends[string(key)]
-		if end.Lease != 0 {
-			if err := l.txn.Check(ctx, end.Lease); err != nil {
-				return err
-			}
-		}
-		if expires {
-			l.puts = append(l.puts, lease.Put{Key: key, Lease: end.Lease, Deadline: end.Deadline})
-			l.kept = append(l.kept, len(l.puts)-1)
-		}
+	before, after := rowsByKey(own), rowsByKey(writes)
+	var computed []lease.Computed
+	for _, key := range r.keepingKeys() {
+		computed = append(computed, lease.Computed{Row: leaseRows(before[string(key)])[0], Next: after[string(key)].Value})
 	}
-	return nil
+	txn := lease.Begin(c.leases, start)
+	txn.Preload(leaseRows(extra...))
+	rows, err := txn.Keep(ctx, computed)
+	return appendWrites(writes, rows), err
+}
+
+func rowsByKey(rows []Row) map[string]Row {
+	byKey := make(map[string]Row, len(rows))
+	for _, row := range rows {
+		byKey[string(row.Key)] = row
+	}
+	return byKey
 }
 
 // rawTTL returns the TTL of a request's raw writes. Such a request computes at most one key.

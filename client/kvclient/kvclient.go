@@ -48,8 +48,9 @@ type Options struct {
 	// KnowsSafePoint is for a caller that follows the cluster's state, and sets the SafePoint of each Level.
 	// Otherwise the client asks the scheduler.
 	KnowsSafePoint bool
-	// AllowEmptyValues permits them even during an upgrade, because a restore must write all of its backup.
-	AllowEmptyValues bool
+	// Restores is for a restore. It may write empty values even during an upgrade, and it writes the keys that
+	// expire apart from their bindings.
+	Restores bool
 	// Wrap may return an Env that observes the requests. It may be nil.
 	Wrap func(keyclient.Env) keyclient.Env
 }
@@ -90,7 +91,11 @@ func Open(ctx context.Context, cluster *client.Cluster, o Options) (_ *Client, e
 		c.conn.Close(ctx)
 		return nil, schedulerError(errors.Annotate(err, "cannot connect to the cluster"))
 	}
-	if !o.AllowEmptyValues {
+	if !o.Raw {
+		c.leases = &leaseStore{client: c, pd: cluster.API(), keyspace: o.Keyspace}
+	}
+	if !o.Raw && !o.Restores {
+		config.Leases = c.leases
 		config.CheckEmptyValue = (&emptyValues{levels: cluster.API().Cluster}).check
 	}
 	if c.reads.Env = c.conn; o.Wrap != nil {
@@ -100,7 +105,6 @@ func Open(ctx context.Context, cluster *client.Cluster, o Options) (_ *Client, e
 		c.keys = keyclient.New(c.reads.Env, config)
 	}
 	if !o.Raw {
-		c.leases = &leaseStore{client: c, pd: cluster.API(), keyspace: o.Keyspace}
 		c.safePoint = func(ctx context.Context) (uint64, error) { return c.askSafePoint(ctx, o) }
 		c.closed = newClosedPoller(c.conn.Scheduler().GetAllStores, c.closedOn, c.safePoint)
 	}

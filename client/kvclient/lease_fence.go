@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/shoal-kv/shoal/client/lease"
-	"github.com/shoal-kv/shoal/internal/errcode"
 )
 
 // fence is the part of an attempt that keeps it from locking an expired key; see lease.Txn.DeleteExpired. It
@@ -41,7 +40,7 @@ func (f *fence) reads() (keys [][]byte) {
 		return nil
 	}
 	for key := range f.locked {
-		keys = lease.FenceReads([]byte(key))
+		keys = append(keys, lease.BindingKey([]byte(key)))
 	}
 	return keys
 }
@@ -54,9 +53,5 @@ func (f *fence) check(ctx context.Context, own, extra []Row) error {
 	}
 	present := slices.DeleteFunc(slices.Clone(own), func(r Row) bool { return r.Value == nil || !f.locked[string(r.Key)] })
 	f.txn.Preload(leaseRows(extra...))
-	err := f.txn.DeleteExpired(ctx, leaseRows(present...))
-	if errcode.Of(err) == errcode.Undetermined { // the request's own writes have not begun
-		return &errcode.Error{RolledBack: true, Text: "the deletion of an expired key has had no answer in time: try again"}
-	}
-	return err
+	return f.txn.DeleteExpired(ctx, leaseRows(present...))
 }

@@ -97,18 +97,16 @@ type leasing struct {
 	request *Request
 	txn     *lease.Txn
 	puts    []lease.Put
-	// kept are the indexes of the puts that keep the expiry of a computed key.
-	kept []int
 }
 
 func (c *Client) beginLeasing(r *Request, start uint64) *leasing {
-	if c.Raw() || !slices.ContainsFunc(r.Ops, r.expires) && !r.keepsExpiry() {
+	if c.Raw() || !slices.ContainsFunc(r.Ops, r.expires) {
 		return nil
 	}
 	return &leasing{request: r, txn: lease.Begin(c.leases, start), puts: r.expiringPuts()}
 }
 
-// expiringPuts returns the puts that expire, and that no later operation of the request overwrites.
+// expiringPuts returns the puts that expire, and that no later put or delete of the request replaces.
 func (r *Request) expiringPuts() (puts []lease.Put) {
 	written := make(map[string]bool)
 	for _, op := range slices.Backward(r.Ops) {
@@ -116,7 +114,7 @@ func (r *Request) expiringPuts() (puts []lease.Put) {
 			ttl := time.Duration(r.ttlOf(op)) * time.Second
 			puts = append(puts, lease.Put{Key: op.Key, Value: op.Value, Lease: op.Lease, TTL: ttl})
 		}
-		if op.Kind != Get {
+		if op.Kind == Put || op.Kind == Delete {
 			written[string(op.Key)] = true
 		}
 	}
@@ -151,15 +149,12 @@ func (l *leasing) check(ctx context.Context, own, extra []Row) (held bool, err e
 	return held, err
 }
 
-// adds returns the puts that are the results of adds with a TTL, or that keep an expiry, by key.
+// adds returns the puts that are the results of adds with a TTL, by key.
 func (l *leasing) adds() map[string]*lease.Put {
 	if l == nil || !l.request.Computes() {
 		return nil
 	}
 	adds := make(map[string]*lease.Put)
-	for _, at := range l.kept {
-		adds[string(l.puts[at].Key)] = &l.puts[at]
-	}
 	for _, op := range l.request.Ops {
 		if op.Kind == Add && op.TTL != 0 {
 			at := slices.IndexFunc(l.puts, func(p lease.Put) bool { return bytes.Equal(p.Key, op.Key) })
@@ -193,14 +188,12 @@ func (l *leasing) keepDeadlines(ctx context.Context, own []Row) error {
 
 // bind adds the rows of the leases to the attempt's writes.
 func (l *leasing) bind(ctx context.Context, writes []Row) ([]Row, error) {
-	if l == nil || len(writes) == 0 || len(l.puts) == 0 && l.request.keepsExpiry() {
+	if l == nil || len(writes) == 0 {
 		return writes, nil
 	}
-	adds := l.adds()
-	for _, row := range writes {
-		if put := adds[string(row.Key)]; put != nil {
-			put.Value = row.Value
-		}
+	final := rowsByKey(writes) // an add may have changed the value of a put
+	for i, put := range l.puts {
+		l.puts[i].Value = final[string(put.Key)].Value
 	}
 	rows, err := l.txn.Bind(ctx, l.puts)
 	return appendWrites(writes, rows), err

@@ -107,9 +107,6 @@ type Request struct {
 	Ops    []Op
 	// TTL is the time in seconds after which the puts of the request expire; 0 means never.
 	TTL uint64
-	// KeepExpiry lets an add, a max or a min keep the TTL or the lease of its key, which otherwise becomes
-	// permanent. The request must then read the key. It is not for a Transaction.
-	KeepExpiry bool
 	// Locking is 0 unless the request takes a lock.
 	Locking Locking
 	// ShowValues is the form in which failed checks return the present values; empty if they do not.

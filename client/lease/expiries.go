@@ -16,7 +16,7 @@ type Expiry struct {
 func (t *Txn) Expiries(ctx context.Context, keys [][]byte) (map[string]Expiry, error) {
 	names := make([][]byte, len(keys))
 	for i, key := range keys {
-		names[i] = bindingKey(nameOf(key))
+		names[i] = BindingKey(key)
 	}
 	rows, err := t.get(ctx, names...)
 	if err != nil {

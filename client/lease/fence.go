@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
@@ -14,32 +15,41 @@ import (
 // On stores of earlier releases the check also locks the key. There a holder that no longer renews, but sends
 // one fenced write after another, would otherwise keep the deletion from ever committing.
 
-// FenceReads returns the keys that DeleteExpired reads first for a key, for Preload.
-func FenceReads(key []byte) [][]byte { return [][]byte{bindingKey(nameOf(key))} }
-
 // DeleteExpired returns nil if the caller may lock these users' rows. If the lease or the TTL of a row has
 // ended, it commits the deletion, and returns ErrConflict. It must precede the transaction's own writes.
 func (t *Txn) DeleteExpired(ctx context.Context, rows []Row) error {
+	_, err := t.liveBindings(ctx, rows)
+	return err
+}
+
+// liveBindings is DeleteExpired, and returns the bindings of the rows if none has ended.
+func (t *Txn) liveBindings(ctx context.Context, rows []Row) ([]*binding, error) {
+	t.noteVersions(rows)
 	bindings, err := t.bindingsOf(ctx, rows)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	var ids []ID
 	for _, b := range bindings {
 		if b.Lease != 0 {
 			ids = append(ids, b.Lease)
 		} else if err := t.expireIfDue(ctx, b); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	slices.Sort(ids)
 	if _, err := t.remove(ctx, slices.Compact(ids)...); err != nil || len(t.writes) == 0 {
-		return err
+		return bindings, err
 	}
-	if err := t.commit(ctx); err != nil {
-		return err
+	// The deletion needs a start of its own. The caller's start identifies the caller's transaction, and a
+	// search for its outcome would take the deletion's records for its commit.
+	if err := t.refresh(ctx); err != nil {
+		return nil, err
 	}
-	return ErrConflict
+	if err := t.commit(ctx); err != nil && errcode.Of(err) != errcode.Undetermined {
+		return nil, err
+	}
+	return nil, ErrConflict // the caller's own writes have not begun, whatever has become of the deletion
 }
 
 // expireIfDue deletes a key whose TTL is over. It asks the scheduler only about a key that seems due.

@@ -24,9 +24,9 @@ type Put struct {
 // Reads returns the keys that Check, Holds and Bind read for a put, for Preload.
 func (p Put) Reads() [][]byte {
 	if p.Lease == 0 {
-		return [][]byte{bindingKey(nameOf(p.Key))}
+		return [][]byte{BindingKey(p.Key)}
 	}
-	return [][]byte{bindingKey(nameOf(p.Key)), RowKey(p.Lease), CountKey(p.Lease)}
+	return [][]byte{BindingKey(p.Key), RowKey(p.Lease), CountKey(p.Lease)}
 }
 
 // Check returns an error unless all these leases can get keys.
@@ -60,7 +60,7 @@ func (t *Txn) Bind(ctx context.Context, puts []Put) ([]Row, error) {
 	}
 	keys, byLease := make([][]byte, 0, len(puts)), make(map[ID][]Put)
 	for _, p := range puts {
-		keys = append(keys, bindingKey(nameOf(p.Key)))
+		keys = append(keys, BindingKey(p.Key))
 		if p.Lease != 0 {
 			byLease[p.Lease] = append(byLease[p.Lease], p)
 		}
@@ -100,8 +100,12 @@ func (t *Txn) bind(p Put) {
 	if p.Lease == 0 {
 		b.Deadline = cmp.Or(p.Deadline, t.deadline(p.TTL))
 	}
-	t.put(bindingKey(nameOf(p.Key)), append(encode(b.bindingValue), p.Key...))
+	t.putBinding(&b)
 	t.put(b.entry(), nil)
+}
+
+func (t *Txn) putBinding(b *binding) {
+	t.put(BindingKey(b.key), append(encode(b.bindingValue), b.key...))
 }
 
 // setCount writes the number of a lease's keys after some puts, also if it has not changed. The removal of
@@ -242,7 +246,7 @@ func (t *Txn) Show(ctx context.Context, id ID) (_ Info, keys [][]byte, err error
 func (t *Txn) bindingsOf(ctx context.Context, rows []Row) (bindings []*binding, _ error) {
 	keys := make([][]byte, len(rows))
 	for i, row := range rows {
-		keys[i] = bindingKey(nameOf(row.Key))
+		keys[i] = BindingKey(row.Key)
 	}
 	found, err := t.get(ctx, keys...)
 	if err != nil {

@@ -1,7 +1,6 @@
 package lease
 
 import (
-	"bytes"
 	"context"
 	"encoding/binary"
 	stderrors "errors"
@@ -48,7 +47,7 @@ type Txn struct {
 	// read has the versions of the keys that were read by name. A nil value in writes deletes its key.
 	read      map[string]uint64
 	writes    map[string][]byte
-	preloaded []Row
+	preloaded map[string]Row
 }
 
 // Begin begins a transaction. A TTL counts from start, so start must have been allocated after the request
@@ -57,14 +56,19 @@ func Begin(s Store, start uint64) *Txn {
 	return &Txn{store: s, start: start, read: make(map[string]uint64), writes: make(map[string][]byte)}
 }
 
-// Preload supplies a few rows of the transaction's snapshot, which it then need not read.
-func (t *Txn) Preload(rows []Row) { t.preloaded = rows }
+// Preload supplies rows of the transaction's snapshot, which it then need not read.
+func (t *Txn) Preload(rows []Row) {
+	t.preloaded = make(map[string]Row, len(rows))
+	for _, row := range rows {
+		t.preloaded[string(row.Key)] = row
+	}
+}
 
 // get reads rows of this package.
 func (t *Txn) get(ctx context.Context, keys ...[]byte) (rows []Row, err error) {
 	for _, key := range keys {
-		if i := slices.IndexFunc(t.preloaded, func(r Row) bool { return bytes.Equal(r.Key, key) }); i >= 0 {
-			rows = append(rows, t.preloaded[i])
+		if row, ok := t.preloaded[string(key)]; ok {
+			rows = append(rows, row)
 		}
 	}
 	if len(rows) < len(keys) {

@@ -71,6 +71,8 @@ type Lock struct {
 	Generation uint64
 	// LockedWithConflict: the lock was taken although a newer version exists.
 	LockedWithConflict bool
+	// Permanent is that of the lock's commit record.
+	Permanent bool
 }
 
 // Write is the record of how a transaction ended on a key.
@@ -81,6 +83,8 @@ type Write struct {
 	Value []byte
 	// Protected: this rollback must never be collapsed with another one.
 	Protected bool
+	// Permanent: the value of this put has no TTL and no lease. Without it, that is unknown.
+	Permanent bool
 	// OverlappedRollback: another transaction, whose start is this record's commit timestamp, was rolled back.
 	OverlappedRollback bool
 	LastChange         LastChange
@@ -89,7 +93,8 @@ type Write struct {
 // MaxShortValue is the length of the longest value that is stored in a Lock or a Write.
 const MaxShortValue = 255
 
-// The bits of optional fields, in the order of the fields.
+// The bits of optional fields, in the order of the fields. Only a put is Permanent, and no put is Protected
+// or LockedWithConflict, so these share a bit. A release that does not know Permanent then reads the record.
 const (
 	lockTTL = 1 << iota
 	lockTxnSize
@@ -116,7 +121,7 @@ const (
 func (l *Lock) AppendTo(dst []byte) []byte {
 	w := recordWriter{b: append(dst, recordVersion, byte(l.Kind)), bits: presence(
 		l.TTL != 0, l.TxnSize != 0, l.ForUpdateTS != 0, l.MinCommitTS != 0, l.Value != nil, l.AsyncCommit,
-		len(l.Secondaries) > 0, l.LastChange != LastChange{}, l.Generation != 0, l.LockedWithConflict)}
+		len(l.Secondaries) > 0, l.LastChange != LastChange{}, l.Generation != 0, l.LockedWithConflict || l.Permanent)}
 	w.number(w.bits)
 	w.bytes(l.Primary)
 	w.number(l.StartTS)
@@ -159,14 +164,15 @@ func DecodeLock(b []byte) (l Lock, err error) {
 	}
 	l.LastChange = r.lastChange(lockLastChange)
 	r.optional(lockGeneration, &l.Generation)
-	l.LockedWithConflict = r.has(lockWithConflict)
+	l.LockedWithConflict = r.has(lockWithConflict) && l.Kind != KindPut
+	l.Permanent = r.has(lockWithConflict) && l.Kind == KindPut
 	return l, r.end()
 }
 
 // AppendTo appends the encoded record to dst.
 func (w *Write) AppendTo(dst []byte) []byte {
 	out := recordWriter{b: append(dst, recordVersion, byte(w.Kind)), bits: presence(
-		w.Value != nil, w.Protected, w.OverlappedRollback, w.LastChange != LastChange{})}
+		w.Value != nil, w.Protected || w.Permanent, w.OverlappedRollback, w.LastChange != LastChange{})}
 	out.number(out.bits)
 	out.number(w.StartTS)
 	if w.Value != nil {
@@ -184,7 +190,9 @@ func DecodeWrite(b []byte) (w Write, err error) {
 	if r.has(writeValue) {
 		w.Value = r.bytes()
 	}
-	w.Protected, w.OverlappedRollback = r.has(writeProtected), r.has(writeOverlapped)
+	w.Protected = r.has(writeProtected) && w.Kind != KindPut
+	w.Permanent = r.has(writeProtected) && w.Kind == KindPut
+	w.OverlappedRollback = r.has(writeOverlapped)
 	w.LastChange = r.lastChange(writeLastChange)
 	return w, r.end()
 }

@@ -59,8 +59,9 @@ func TestRecordsKeepTheirFields(t *testing.T) {
 				CommitTS: number.Draw(t, "last"), Versions: uint64(rapid.Uint32().Draw(t, "versions")),
 				Region: uint64(rapid.Uint32().Draw(t, "region")),
 			},
-			LockedWithConflict: rapid.Bool().Draw(t, "conflict"),
 		}
+		flag := rapid.Bool().Draw(t, "flag")
+		l.Permanent, l.LockedWithConflict = flag && l.Kind == KindPut, flag && l.Kind != KindPut
 		for range rapid.IntRange(0, 2).Draw(t, "secondaries") {
 			l.Secondaries = append(l.Secondaries, []byte("secondary"))
 		}
@@ -70,8 +71,9 @@ func TestRecordsKeepTheirFields(t *testing.T) {
 
 		w := Write{
 			Kind: rapid.SampledFrom([]Kind{KindPut, KindDelete, KindLock, KindRollback}).Draw(t, "kind"), StartTS: l.StartTS,
-			Value: l.Value, Protected: l.AsyncCommit, OverlappedRollback: l.LockedWithConflict, LastChange: l.LastChange,
+			Value: l.Value, OverlappedRollback: l.AsyncCommit, LastChange: l.LastChange,
 		}
+		w.Permanent, w.Protected = flag && w.Kind == KindPut, flag && w.Kind != KindPut
 		back, err := DecodeWrite(w.AppendTo(nil))
 		require.NoError(t, err)
 		require.Equal(t, w, back)

@@ -291,22 +291,40 @@ func (c *kvAtomic) checkWritable(v *validation, w *atomicpb.Write, key []byte, r
 func (c *kvAtomic) apply(t *mvcc.Txn, w *atomicpb.Write, key []byte, resp *atomicpb.Response) error {
 	l, value := keys.Lock{Kind: keys.KindPut, StartTS: t.StartTS}, w.Value
 	switch w.Op {
+	case atomicpb.Put:
+		l.Permanent = c.has(atomicpb.Permanent)
 	case atomicpb.Delete:
 		l.Kind = keys.KindDelete
 	case atomicpb.Add, atomicpb.Max, atomicpb.Min:
-		old, _, err := t.Get(key, keys.MaxTimestamp)
+		old, err := c.operand(t, key)
 		if err != nil {
 			return err
 		}
 		if value, err = w.Op.Compute(c.shown(w.Key), old, w.By); err != nil {
 			return err
 		}
-		if c.context.GetTxnSource() == atomicpb.WithSums {
+		l.Permanent = true // the client does not know the value, so it cannot have bound it
+		if c.has(atomicpb.WithSums) {
 			resp.Sums = append(resp.Sums, value)
 		}
 	}
 	return t.CommitAtOnce(key, &l, value, c.commitTS)
 }
+
+// operand returns the value over which a write computes, or nil. A value that may expire is left to the
+// client, which can keep its TTL or lease (client/keyclient/computed.go).
+func (c *kvAtomic) operand(t *mvcc.Txn, key []byte) ([]byte, error) {
+	rec, err := t.Change(key, keys.MaxTimestamp)
+	switch {
+	case err != nil || rec == nil || rec.Kind == keys.KindDelete:
+		return nil, err
+	case !rec.Permanent && c.has(atomicpb.KeepsExpiry):
+		return nil, errTwoPhases
+	}
+	return t.Value(key, rec.StartTS, rec.Write.Value)
+}
+
+func (c *kvAtomic) has(option uint64) bool { return c.context.GetTxnSource()&option != 0 }
 
 // shown returns a key as its user knows it.
 func (c *kvAtomic) shown(key []byte) []byte {

@@ -163,6 +163,32 @@ func TestAdditionsCommitAboveEachOther(t *testing.T) {
 	require.Equal(t, errcode.NotInteger, errcode.OfText(task.Failure.Text))
 }
 
+func TestAStoreComputesOnlyOverAPermanentValue(t *testing.T) {
+	with := func(options uint64, q *kvrpcpb.RawCoprocessorRequest) *kvrpcpb.RawCoprocessorRequest {
+		q.Context = &kvrpcpb.Context{TxnSource: options}
+		return q
+	}
+	put := func(options uint64) *kvrpcpb.RawCoprocessorRequest {
+		return with(options, atomicOf(atomicpb.Request{Start: 20, Writes: []atomicpb.Write{{Key: b("c"), Value: b("5")}}}))
+	}
+	for name, c := range map[string]struct {
+		before *kvrpcpb.RawCoprocessorRequest
+		want   string
+	}{
+		"a put that may expire": {put(0), "two phases"},
+		"a permanent put":       {put(atomicpb.Permanent), "at 52"},
+		"a sum":                 {addOf(20, "c", 5), "at 52"},
+	} {
+		s := syncedAt(t, 50)
+		require.Equal(t, "at 51", outcomeOf(t, s.run(c.before)))
+		add, step := s.begin("add", with(atomicpb.KeepsExpiry, addOf(21, "c", 1)))
+		if s.proven(add, step, 60) == request.Write {
+			s.write(add)
+		}
+		require.Equal(t, c.want, outcomeOf(t, add.Result.Response), name)
+	}
+}
+
 // A transaction whose read is outdated must run again, and may then no longer add.
 func TestAConflictPrecedesTheErrorOfAnAddition(t *testing.T) {
 	s := syncedAt(t, 50)

@@ -18,7 +18,7 @@ import (
 // Name is the CoprName of the command.
 const Name = "shoal.atomic"
 
-// The options of a request, as values of TxnSource in its Context. That field has no other meaning in these
+// The options of a request, as bits of TxnSource in its Context. That field has no other meaning in these
 // requests, and stores of earlier releases ignore it.
 const (
 	// WithVersions makes a scan return the commit timestamps of its pairs.
@@ -46,6 +46,10 @@ const (
 	// Unrecorded, and CommitTs is the latest time at which the key may have been deleted, or 0. A store of an
 	// earlier release returns no pair for an absent key.
 	LastChanges = 1 << 55
+	// Permanent makes a prewrite or an atomic command mark its values as permanent (keys.Write.Permanent).
+	Permanent = 1 << 54
+	// KeepsExpiry makes an atomic command answer TwoPhases rather than compute over a value without that mark.
+	KeepsExpiry = 1 << 53
 )
 
 // Unrecorded is the value with which LastChanges reports a key without a record.

@@ -124,7 +124,7 @@ func (c *Cluster) timestamp(ctx context.Context) (uint64, error) {
 // openKeys opens a client for the transactions of a keyspace, or for those outside of keyspaces. The client
 // repeats its requests until their context ends, so each call needs a timeout.
 func (c *Cluster) openKeys(ctx context.Context, keyspace string) (*kvclient.Client, error) {
-	return kvclient.Open(ctx, c.conn, kvclient.Options{Keyspace: keyspace, UnlimitedReads: true, AllowEmptyValues: true})
+	return kvclient.Open(ctx, c.conn, kvclient.Options{Keyspace: keyspace, UnlimitedReads: true, Restores: true})
 }
 
 // scan calls visit for the present rows of a range, also the reserved ones, until it returns false.

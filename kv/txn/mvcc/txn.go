@@ -84,7 +84,7 @@ func (t *Txn) CommitAtOnce(key []byte, l *keys.Lock, value []byte, commitTS uint
 // record writes a commit record. The key may have a rollback of another transaction at the same timestamp.
 // T4: if that is protected, the new record contains it as a flag.
 func (t *Txn) record(key []byte, l *keys.Lock, commitTS uint64) error {
-	w := keys.Write{Kind: l.Kind, StartTS: l.StartTS, Value: l.Value}
+	w := keys.Write{Kind: l.Kind, StartTS: l.StartTS, Value: l.Value, Permanent: l.Permanent}
 	if l.Kind == keys.KindLock {
 		w.LastChange = l.LastChange
 	}

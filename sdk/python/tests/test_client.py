@@ -153,6 +153,21 @@ class Blocking(unittest.TestCase):
         self.assertEqual(list(self.db.scan("expiring/")), [])
         self.assertRaises(shoal.LeaseEndedError, self.db.put, "expiring/late", "1", lease=lease)
 
+    def test_a_counter_keeps_its_lease(self) -> None:
+        def change(tx: shoal.Transaction) -> None:
+            tx.add("kept/add", 2)
+            tx.add("kept/mixed", -9)
+            tx.max("kept/mixed", 3)
+            tx.put("kept/own", "6", lease=lease)
+            tx.add("kept/own")
+
+        with self.db.lease() as lease:
+            for key in ("kept/add", "kept/mixed"):
+                self.db.put(key, "5", lease=lease)
+            self.db.update(change)
+            self.assertEqual([value for _, value in self.db.scan("kept/")], [b"7", b"3", b"7"])
+        self.assertEqual(list(self.db.scan("kept/")), [])
+
     def test_a_lock_is_exclusive_and_fences(self) -> None:
         with self.db.lease() as first, self.db.lease() as second:
             with first.lock("lock") as earlier:

@@ -26,7 +26,7 @@ export function over(key: Key, { value, operations }: Write, stored: Buffer | un
 /** Returns the write with the effect of an earlier write and an operation. */
 export function combine(key: Key, earlier: Write = { operations: [] }, { op, by }: Operation): Write {
   const { value, operations } = earlier;
-  if (!operations) return { value: values.compute(key, value, { op, by }) };
+  if (!operations) return { ...earlier, value: values.compute(key, value, { op, by }) };
   const last = operations.at(-1);
   if (last?.op !== op) return { operations: [...operations, { op, by }] };
   return { operations: operations.with(-1, { op, by: values.int64(values.OPERATIONS[op](last.by, by), key) }) };
@@ -134,11 +134,19 @@ export class Run {
     return gateways.commit(fields, scope);
   }
 
-  /** A commit has one operation for each key, so an add and a max of one key become a read and a put. */
+  /**
+   * A commit has one operation for each key, so an add and a max of one key become a read, and the max or the min
+   * that leads to their result. A put of that result would make the key permanent.
+   */
   async #resolveMixedOperations(): Promise<void> {
-    const mixed = [...this.writes].filter(([, { operations = [] }]) => operations.length > 1).map(([key]) => key);
-    const results = await this.get(mixed, true);
-    mixed.forEach((key, i) => this.writes.set(key, { value: results[i]!.value }));
+    const mixed = [...this.writes].filter(([, { operations = [] }]) => operations.length > 1);
+    const stored = await this.reader.get(mixed.map(([key]) => key));
+    for (const [key, write] of mixed) {
+      const { value } = stored.get(key)!;
+      const by = BigInt(String(over(key, write, value)));
+      this.#keys.add(key);
+      this.writes.set(key, { operations: [{ op: by < BigInt(String(value ?? 0)) ? "min" : "max", by }] });
+    }
   }
 
   #checkLimits(): void {

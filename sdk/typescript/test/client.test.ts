@@ -162,6 +162,24 @@ void test("a lease outlives its TTL", async () => {
   await assert.rejects(db.put("expiring/late", "1", { lease }), shoal.LeaseEndedError);
 });
 
+void test("a counter keeps its lease", async () => {
+  await using lease = await db.lease();
+  const keys = ["kept/add", "kept/mixed", "kept/own"];
+  const stored = () => Promise.all(keys.map(async (key) => (await db.get(key))?.toString()));
+  await db.put("kept/add", "5", { lease });
+  await db.put("kept/mixed", "5", { lease });
+  await db.update((tx) => {
+    tx.add("kept/add", 2);
+    tx.add("kept/mixed", -9);
+    tx.max("kept/mixed", 3);
+    tx.put("kept/own", "6", { lease });
+    tx.add("kept/own");
+  });
+  assert.deepEqual(await stored(), ["7", "3", "7"]);
+  await lease.revoke();
+  assert.deepEqual(await stored(), [undefined, undefined, undefined]);
+});
+
 void test("a lock is exclusive, and fences", async () => {
   await using first = await db.lease();
   await using second = await db.lease();

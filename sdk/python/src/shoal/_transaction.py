@@ -37,7 +37,7 @@ class Write(NamedTuple):
     def then(self, key: bytes, op: str, by: int) -> "Write":
         """Returns the write with the effect of this write and a later operation."""
         if not self.operations:
-            return Write(values.compute(key, self.value, op, by))
+            return self._replace(value=values.compute(key, self.value, op, by))
         *earlier, (last, last_by) = self.operations
         if last != op:
             return Write(operations=(*self.operations, (op, by)))
@@ -182,11 +182,14 @@ class Run:
         return await self.reader.gateways.commit(fields, self.reader.scope)
 
     async def _resolve_mixed_operations(self) -> None:
-        """A commit has one operation for each key, so an add and a max of one key become a read and a put."""
+        """A commit has one operation for each key, so an add and a max of one key become a read, and the max or
+        the min that leads to their result. A put of that result would make the key permanent.
+        """
         mixed = [key for key, write in self.writes.items() if len(write.operations) > 1]
         self._keys.update(mixed)
         for key, stored in (await self.reader.get(mixed)).items():
-            self.writes[key] = Write(self.writes[key].over(key, stored.value))
+            result = int(self.writes[key].over(key, stored.value) or 0)
+            self.writes[key] = Write(operations=(("min" if result < int(stored.value or 0) else "max", result),))
 
     def _check_limits(self) -> None:
         if sum(len(key) + len(write.value or b"") for key, write in self.writes.items()) > MAX_BYTES:

@@ -28,7 +28,10 @@ class _Writes:
         self._run.delete(key)
 
     def add(self, key: Data, n: int = 1) -> None:
-        """Adds to a decimal integer of 64 bits. An absent key counts as 0. It does not read the key."""
+        """Adds to a decimal integer of 64 bits. An absent key counts as 0, and a TTL or a lease remains.
+
+        It does not read the key.
+        """
         self._run.compute(key, "add", n)
 
     def max(self, key: Data, n: int) -> None:
