@@ -110,8 +110,8 @@ func checkBounded(r Range) error {
 }
 
 // Add adds n to a value that is a decimal int64, such as "-42". An absent key counts as 0, and a key
-// with a TTL or a lease keeps it. If the value is no such number, or the sum exceeds 64 bits, the commit fails with
-// [ErrNotInteger].
+// with a TTL or a lease keeps it. If the value is no such number, or the sum exceeds 64 bits, the commit
+// fails with [ErrNotInteger].
 //
 // Add does not read the key, so transactions within one region that add to the same permanent counter have
 // no conflicts. A later Get of the key returns the sum, and is a read like any other.

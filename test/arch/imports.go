@@ -33,6 +33,7 @@ var layers = []layer{
 	{"kv/fair", sharedHeight},
 	{"kv/internal/newest", sharedHeight},
 	{"client/keyclient", 2},
+	{"client/lease", 2},
 	{"raft", 2},
 	{"kv/engine", 2},
 	{"scheduler", 2},
