@@ -134,7 +134,7 @@ var ownBugs = []bug{
 	},
 	{
 		name: "own-commit-is-sent-again", pitfall: "T31", file: "client/keyclient/commit.go",
-		old: "	o.once = true\n", broken: "",
+		old: "o.once, o.option = true,", broken: "o.once, o.option = false,",
 	},
 	{
 		name: "own-late-commit-passes-its-rollback", pitfall: "T31", file: "kv/txn/kv_atomic.go",
