@@ -33,7 +33,7 @@ func configMeanings() map[string]meaning {
 		},
 		"isolation-level": {
 			"label in which replicas must differ, even if some are missing then",
-			"a name among location-labels, or nothing",
+			"a name among location-labels (zone, rack or host if that is empty), or nothing",
 		},
 		"strictly-match-label": {"has no effect; it exists for the tools of PD", yesOrNo},
 

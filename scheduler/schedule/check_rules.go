@@ -90,7 +90,7 @@ func (c *Coordinator) checkRules(r *cluster.Region, now time.Time) *operator.Ope
 func (c *Coordinator) plainlyHealthy(r *cluster.Region, rules []*placement.Rule, now time.Time) bool {
 	if len(rules) != 1 || len(r.Meta.Peers) != rules[0].Count || len(r.Down) > 0 || len(r.Pending) > 0 ||
 		rules[0].Role != placement.Voter ||
-		len(rules[0].LabelConstraints) > 0 || len(rules[0].LocationLabels) > 0 {
+		len(rules[0].LabelConstraints) > 0 || len(rules[0].LocationLabels) > 0 || rules[0].IsolationLevel != "" {
 		return false
 	}
 	for _, p := range r.Meta.Peers {
@@ -350,7 +350,7 @@ func (k *ruleCheck) unfit(rf *placement.RuleFit, s *cluster.Store, others []*clu
 	switch {
 	case !rf.Rule.Admits(s):
 		return Constraints
-	case (b == Open || b == SnapshotsStuck) && !placement.Isolated(rf.Rule.LocationLabels, rf.Rule.IsolationLevel, s,
+	case (b == Open || b == SnapshotsStuck) && !placement.Isolated(rf.Rule.Locations(), rf.Rule.IsolationLevel, s,
 		others):
 		return Isolation
 	}

@@ -190,9 +190,10 @@ func (c *Config) Check() error {
 		return errors.Errorf("max-store-down-time is %s; it must be above 0", time.Duration(c.MaxStoreDownTime))
 	case c.SplitMergeInterval < 0:
 		return errors.Errorf("split-merge-interval is %s; it must not be negative", time.Duration(c.SplitMergeInterval))
-	case c.IsolationLevel != "" && !slices.Contains(c.LocationLabels, c.IsolationLevel):
-		return errors.Errorf("isolation-level is %q; it must be one of the location-labels %v", c.IsolationLevel,
-			[]string(c.LocationLabels))
+	}
+	rule := placement.Rule{LocationLabels: c.LocationLabels}
+	if level, labels := c.IsolationLevel, rule.Locations(); level != "" && !slices.Contains(labels, level) {
+		return errors.Errorf("isolation-level is %q; it must be one of the location-labels %v", level, labels)
 	}
 	return errors.Annotate(placement.CheckLabels(c.LocationLabels), "location-labels")
 }

@@ -2,9 +2,11 @@ package schedule_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -52,6 +54,32 @@ func testSpread(t *testing.T, label string, setting schedule.Labels) {
 	}
 	c.Revive(1)
 	require.True(t, c.Run(20*time.Minute, func() bool { return zones() == "" && lacking(c, 3) == "" }), zones())
+}
+
+// Two zones cannot isolate three replicas, so a lost replica is replaced only when a third zone appears.
+func TestIsolationByADefaultLabel(t *testing.T) {
+	cfg := configured(func(c *schedule.Config) {
+		c.IsolationLevel, c.MaxStoreDownTime = "zone", schedule.Duration(2*time.Minute)
+	})
+	require.NoError(t, cfg.Check())
+	c := spread(schedsim.Config{Schedule: cfg}, 4, 8)
+	label := func(id uint64, zone string) {
+		require.NoError(t, c.Save(c.Term.LabelStore(id, map[string]string{"zone": zone}, false)))
+	}
+	for i, zone := range []string{"a", "b", "c", "a"} {
+		label(uint64(i+1), zone)
+	}
+	allOn := func(store uint64) bool {
+		return !slices.ContainsFunc(c.Regions(), func(r *schedsim.Region) bool {
+			return !slices.ContainsFunc(r.Meta.Peers, func(p *metapb.Peer) bool { return p.StoreId == store })
+		})
+	}
+	require.True(t, c.Run(10*time.Minute, func() bool { return allOn(2) && allOn(3) && lacking(c, 3) == "" }))
+	c.Kill(3)
+	replaced := func() bool { return allOn(1) && allOn(4) }
+	require.False(t, c.Run(10*time.Minute, replaced), "two replicas share zone a")
+	label(4, "d")
+	require.True(t, c.Run(10*time.Minute, replaced))
 }
 
 // Placement rules: more replicas for a range, learners on separate stores, and a split at the boundaries of

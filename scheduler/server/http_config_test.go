@@ -103,7 +103,7 @@ func TestConfigSaysWhatIsAllowed(t *testing.T) {
 		{"/config/schedule", `{"default-store-limit":{"add":5}}`, "default-store-limit has no add; it has add-peer"},
 		{"/config/schedule", `{"default-store-limit":{"add-peer":-5}}`, "both must be above 0"},
 		{"/config/replicate", `{"enable-placement-rules":"false"}`, "can only be true"},
-		{"/config/replicate", `{"isolation-level":"zone"}`, "must be one of the location-labels"},
+		{"/config/replicate", `{"isolation-level":"site"}`, "must be one of the location-labels"},
 		{"/config/replication-mode", `{"replication-mode":"dr-auto-sync"}`, "the only replication-mode is majority"},
 	} {
 		r.declines("POST", c.path, c.body, 400, c.part)

@@ -185,7 +185,7 @@ func (f *fitting) apart(rule *Rule, peers []int) (kept []int) {
 		for _, k := range kept {
 			others = append(others, f.stores(f.region.Meta.Peers[k].StoreId))
 		}
-		if Isolated(rule.LocationLabels, rule.IsolationLevel, f.stores(f.region.Meta.Peers[i].StoreId), others) {
+		if Isolated(rule.Locations(), rule.IsolationLevel, f.stores(f.region.Meta.Peers[i].StoreId), others) {
 			kept = append(kept, i)
 		}
 	}
