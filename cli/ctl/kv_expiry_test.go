@@ -38,7 +38,8 @@ func TestKeysThatMustExpireStayThatWay(t *testing.T) {
 				file := filepath.Join(t.TempDir(), name)
 				kv("export " + file + " --keyspace from")
 				kv("del --all --keyspace to")
-				require.Contains(t, errorOf(t, "kv import "+file+" --ingest --keyspace to "+set), "would be permanent")
+				require.Regexp(t, "would be permanent.*run again without --ingest",
+					errorOf(t, "kv import "+file+" --ingest --keyspace to "+set))
 				kv("import " + file + " --keyspace to")
 				expires("hits", "to")
 				require.Equal(t, "no time to live\n", kv("ttl again --keyspace to"))

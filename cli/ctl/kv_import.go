@@ -67,8 +67,9 @@ The header shows the delimiter. Titles and comments may precede it, and it may a
 again where files were joined. A line that may be a row, but also a comment, a title
 or a sum, stops the import, unless the header names the form of the keys.
 If the header has a blank after each delimiter, such blanks are
-no data. A line end within quotes becomes \n. Text is UTF-8, or UTF-16 with a byte-order
-mark; --charset names any other character set.
+no data. A line end within quotes becomes \n. Between tabs, a quote inside a cell is data,
+and a cell such as "hello" stops the import unless the header has quotes too. Text is
+UTF-8, or UTF-16 with a byte-order mark; --charset names any other character set.
 
 A key that had a TTL at its export expires at the same time as it would have there. If
 that time has passed, its row is left out. --ingest refuses such rows.

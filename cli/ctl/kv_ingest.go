@@ -3,6 +3,7 @@ package ctl
 import (
 	"bytes"
 	"context"
+	stderrors "errors"
 	"fmt"
 	"io"
 	"time"
@@ -41,8 +42,16 @@ func (i *imports) load(ctx context.Context, b *batcher, chosen bool, waiting fun
 		return b.checkSkip(rows.read)
 	}
 	b.written = b.skip + done.Before
-	return fmt.Errorf("%w; %s, and later ones may be: run again, with --skip %d to go on from there", err, b.progress(),
-		b.written)
+	again := "run again"
+	if stderrors.Is(err, rowfile.ErrExpires) {
+		again = "run again without --ingest"
+	} else if stderrors.As(err, new(*rowfile.RowError)) {
+		again = "mend the file and run again"
+	}
+	if b.written > 0 {
+		again += fmt.Sprintf(", with --skip %d to go on from there", b.written)
+	}
+	return fmt.Errorf("%w; %s, and later ones may be: %s", err, b.progress(), again)
 }
 
 // sortedRows returns the rows of a file in strictly ascending order. Of several rows with the same key it

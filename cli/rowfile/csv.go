@@ -79,6 +79,7 @@ func (c *csvReader) readHeader() (err error) {
 		return err
 	}
 	c.input = &bounded{r: search.r, delimiter: byte(c.dialect.delimiter), limit: c.opts.Limit, loneCR: search.loneCR}
+	c.input.rareQuotes = c.dialect.tabbed() && !search.quoted && !c.table.key.stated
 	c.records, c.above, c.notes = c.dialect.reader(c.input), search.lines, c.table.notes
 	c.records.ReuseRecord = true
 	if len(search.titles) > 0 {
@@ -201,13 +202,20 @@ func (c *csvReader) adoptHeader(record []string, line int) bool {
 	return true
 }
 
+var (
+	errOpenQuote = errors.NewNoStackError(`a closing " is missing, or something follows it; ` +
+		`a quote within quotes is written ""`)
+	errNeedlessQuotes = errors.NewNoStackError(`the quotes around a cell may be data or not: ` +
+		`if they are, write the cell """like this"""; otherwise put quotes around a name in the header`)
+)
+
 // explain replaces an error of package csv by one that says what to do.
 func explain(err error) error {
 	switch {
 	case stderrors.Is(err, csv.ErrBareQuote):
 		return errors.New(`a " stands in a field that does not begin with one; write it "with ""quotes"" around it"`)
 	case stderrors.Is(err, csv.ErrQuote):
-		return errors.New(`a closing " is missing, or something follows it; a quote within quotes is written ""`)
+		return errOpenQuote
 	}
 	return err
 }

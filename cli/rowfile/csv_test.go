@@ -37,6 +37,9 @@ func TestLinesThatAreNoRows(t *testing.T) {
 		{"key,value\na,1\n# one, two, three\nb,2\n", "", "a=1;b=2;"},
 		{"key,value\na,1\nkey, value\nb, 2\n", "", "a=1;b=2;"},
 		{"| key | value |\n|:----|------:|\n| a   | 1     |\n", "", "a=1;"},
+		{"# key,value\na,1\nid,2\n", "", "a=1;id=2;"},
+		{"# columns: name, id\nname,id\nAnn,1\n", "", "1=Ann;"},
+		{"# key,value\nkey,value\na,1\n", "", "a=1;"},
 		{"key,value\na,\ntotal,1\nb,\n", "", "a=;total=1;b=;"},
 		{"key:text,value:text\n# a,1\nb,\nkey:text,value:text\nTotal,1\n", "", "# a=1;b=;Total=1;"},
 	} {
@@ -74,6 +77,7 @@ func TestADoubtfulLineStopsTheImport(t *testing.T) {
 func TestADoubtfulHeaderIsNamed(t *testing.T) {
 	for text, want := range map[string]string{
 		"# sku,price\nA,1\nB,2\n":                   `header (line 2): the header may be "A,1", or "# sku,price" above it`,
+		"# key,value\nid,1\nb,2\n":                  `header (line 2): the header may be "id,1", or "# key,value" above it`,
 		",setting,type\n0,a,\n1,b,key\n2,c,text\n":  "header (line 3): line 1 above it",
 		"1,Ann,,\n2,id,x,\n3,Bob,y,\n":              "header (line 2): line 1 above it",
 		"# key,value\na,1\n\nb\n":                   "row 2 (line 4): it has 1 fields",
@@ -83,6 +87,31 @@ func TestADoubtfulHeaderIsNamed(t *testing.T) {
 			_, _, err := readTable(text, "")
 			require.ErrorContains(t, err, want)
 		})
+	}
+}
+
+func TestQuotesBetweenTabs(t *testing.T) {
+	const header = "key\tvalue\n"
+	for text, want := range map[string]string{
+		header + "a\t5\" disk\nb\t{\"a\":1}\n":                   `a=5" disk;b={"a":1};`,
+		header + "a\t\"5\"\" disk\"\r\nb\t\"x, y\"\nc\t\"1\n2\"": "a=5\" disk;b=x, y;c=1\n2;",
+		header + "a\t\"\"\"hello\"\"\"\n":                        `a="hello";`,
+		"\"key\"\tvalue\na\t\"hello\"\n":                         "a=hello;",
+		header + "a\t5\"\n" + strings.Repeat("b\t1\n", limit):    `a=5";` + strings.Repeat("b=1;", limit),
+	} {
+		rows, _, err := readTable(text, "")
+		require.NoError(t, err)
+		require.Equal(t, want, rows)
+	}
+	for cell, want := range map[string]error{
+		`"hello"`: errNeedlessQuotes, `"A" side`: errOpenQuote, `"open`: errOpenQuote,
+	} {
+		for _, rest := range []string{"", "\nc\t3\n"} {
+			rows, _, err := readTable(header+"a\t1\nb\t"+cell+rest, "")
+			require.ErrorIs(t, err, want, cell)
+			require.ErrorContains(t, err, "row 2 (line 3)")
+			require.Equal(t, "a=1;", rows)
+		}
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 
 // The header of a table is its first line that names the columns of the keys and values, with any delimiter.
 // Reports and spreadsheets put titles and comments above it. Some programs write the header itself as a
-// comment, so a comment that names the columns is the header if no other line is.
+// comment, so a comment that names the columns is the header if a row follows it.
 
 const (
 	// mostTitles is the number of lines that may precede the header, and longestHeader the bytes of them all.
@@ -36,9 +36,13 @@ type dialect struct {
 	spaced, padded bool
 }
 
+// tabbed reports whether quotes may be data. psql, mysql and cut write cells between tabs as they are.
+func (d dialect) tabbed() bool { return d.delimiter == '\t' }
+
 func (d dialect) reader(r io.Reader) *csv.Reader {
 	records := csv.NewReader(r)
 	records.Comma, records.TrimLeadingSpace, records.FieldsPerRecord = rune(d.delimiter), d.spaced, -1
+	records.LazyQuotes = d.tabbed() // bounded refuses what this would misread
 	return records
 }
 
@@ -77,6 +81,7 @@ type headerSearch struct {
 	// lines is the number of lines that were read, and loneCR is set if the last one ended with CR alone.
 	lines   int
 	loneCR  bool
+	quoted  bool // the header has quotes
 	titles  []numbered
 	comment numbered // the last one
 	// wrong is the reason why the widest line is no header. widest is the number of its fields.
@@ -116,7 +121,16 @@ func (h *headerSearch) find() (*table, dialect, error) {
 			}
 			continue
 		}
-		if t, d := h.try(numbered{text, first}); t != nil {
+		t, d := h.try(numbered{text, first})
+		if commented != nil && commented.fits(text, t) {
+			if t == nil {
+				break
+			}
+			return nil, d, &RowError{Line: first, Err: errors.Errorf("the header may be %q, or %q above it: "+
+				"delete the comment, or if it is the header, its #", form.Shorten(text), form.Shorten(commented.comment.text))}
+		}
+		if t != nil {
+			h.quoted = strings.Contains(text, `"`)
 			return t, d, h.checkTitles(t, d)
 		}
 		h.titles = append(h.titles, numbered{text, first})
@@ -125,12 +139,27 @@ func (h *headerSearch) find() (*table, dialect, error) {
 		commented.r = bufio.NewReader(io.MultiReader(bytes.NewReader(h.read[len(commented.read):]), h.r))
 		*h = *commented
 		t, d := h.tryComment()
+		h.quoted = strings.Contains(h.comment.text, `"`)
 		return t, d, h.checkTitles(t, d)
 	}
 	if h.wrong == nil {
 		h.wrong = &RowError{Line: 1, Err: errors.New("the file is empty; a CSV begins with key,value, or with the names of its columns")}
 	}
 	return nil, dialect{}, h.wrong
+}
+
+// fits reports whether a line can be a row below the last comment. own is the table that the line itself
+// describes, or nil. A line is certainly a header if it states forms, or if each of its names is key, value
+// or the end of one in the comment, as below "# columns: id, name".
+func (h *headerSearch) fits(line string, own *table) bool {
+	t, d := h.tryComment()
+	unknown := func(name string) bool {
+		return name != keyColumn && name != valueColumn &&
+			!slices.ContainsFunc(t.names, func(known string) bool { return strings.HasSuffix(" "+known, " "+name) })
+	}
+	fields, _, err := split(line, d.delimiter)
+	return err == nil && t.checkWidth(fields) == nil &&
+		(own == nil || !own.key.stated && slices.ContainsFunc(own.names, unknown))
 }
 
 // tryComment returns the table that the last comment describes with or without its mark, or nil.

@@ -41,14 +41,17 @@ func (r Row) formatExpires() string {
 	return r.Expires.UTC().Format(expiresLayout)
 }
 
+// ErrExpires is the error for a row with a deadline, unless Options.Expiring is set.
+var ErrExpires = errors.NewNoStackError("its key expires, and would be permanent here: `shoal ctl kv import` " +
+	"without --ingest keeps the deadline")
+
 // parseExpires is the inverse of formatExpires. allowed is Options.Expiring.
 func parseExpires(word string, allowed bool) (time.Time, error) {
 	if word == "" {
 		return time.Time{}, nil
 	}
 	if !allowed {
-		return time.Time{}, errors.New("its key expires, and would be permanent here: `shoal ctl kv import` " +
-			"without --ingest keeps the deadline")
+		return time.Time{}, ErrExpires
 	}
 	at, err := time.Parse(time.RFC3339, word)
 	if err != nil || at.Unix() <= 0 {
