@@ -111,7 +111,7 @@ func TestAdviceAboutGenerations(t *testing.T) {
 		require.Contains(t, gap.again(gap.advice(`(--allow-gaps)`)...), "warning: the changes have a gap")
 		deleteAll(t)
 	}
-	fail(t, "has that moment", "restore", place, "--until", "1").obey(place)
+	fail(t, "has that moment", "restore", place, "--until", "2020-01-01 00:00:00").obey(place)
 
 	zeroRows(t, newer)
 	restored(fail(t, "into an empty target", "restore", place, "--allow-gaps").until())

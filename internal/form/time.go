@@ -37,6 +37,10 @@ type Moment struct {
 // Moments describes what ParseMoment accepts, for help texts and errors.
 const Moments = `a time such as "2026-01-31 14:59:00", a timestamp, or how long ago, such as 10m or 2d`
 
+// leastTimestamp is a timestamp of the year 1987. Smaller numbers are hours without their unit, or Unix times
+// in seconds, milliseconds or microseconds. As timestamps, they would all mean a moment in 1970.
+const leastTimestamp = 1 << 57
+
 // timeLayouts are the forms of commands, of JSON and of logs. Each may have a fraction of a second.
 var timeLayouts = []string{time.DateTime, time.DateTime + " Z07:00", time.RFC3339, "2006/01/02 15:04:05 Z07:00"}
 
@@ -44,6 +48,9 @@ var timeLayouts = []string{time.DateTime, time.DateTime + " Z07:00", time.RFC333
 // of now, and a duration counts back from now.
 func ParseMoment(text string, now time.Time) (Moment, error) {
 	if ts, err := strconv.ParseUint(text, 10, 63); err == nil {
+		if ts < leastTimestamp {
+			return Moment{}, errors.Errorf("%s is too small for a timestamp, and has no unit: give %s", text, Moments)
+		}
 		return Moment{Timestamp: ts, Exact: true}, nil
 	}
 	t, ok := parseTime(text, now)

@@ -40,6 +40,14 @@ func TestEachPrintedTimeIsAccepted(t *testing.T) {
 	}
 }
 
+func TestABareNumberIsNoMoment(t *testing.T) {
+	now := time.Date(2026, 1, 31, 14, 59, 0, 0, time.UTC)
+	for _, n := range []int64{0, 24, 20260131, now.Unix(), now.UnixMilli(), now.UnixMicro()} {
+		_, err := ParseMoment(fmt.Sprint(n), now)
+		require.ErrorContains(t, err, Moments, n)
+	}
+}
+
 func TestDurationsWithDays(t *testing.T) {
 	for text, want := range map[string]time.Duration{"7d": 168 * time.Hour, "1d12h": 36 * time.Hour, "90s": 90 * time.Second} {
 		d, err := ParseDuration(text)
@@ -57,7 +65,7 @@ func FuzzMoment(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		if m, err := ParseMoment(text, time.Unix(1<<30, 0)); err == nil {
+		if m, err := ParseMoment(text, time.Unix(1<<30, 0)); err == nil && m.Timestamp >= leastTimestamp {
 			again, err := ParseMoment(fmt.Sprint(m.Timestamp), time.Time{})
 			require.NoError(t, err)
 			require.Equal(t, m.Timestamp, again.Timestamp)
