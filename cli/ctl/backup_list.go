@@ -89,6 +89,7 @@ func (b *backups) showList(ctx context.Context, cmd *cobra.Command, place *stora
 	if err != nil {
 		return err
 	}
+	catalog = sinceEncryption(cmd, place, catalog)
 	all, err := intervals(ctx, place, catalog.Generations)
 	if err != nil {
 		return err
@@ -124,6 +125,17 @@ func (b *backups) showList(ctx context.Context, cmd *cobra.Command, place *stora
 		err = errors.Errorf("%s cannot be read completely", form.Count(damaged, "backup"))
 	}
 	return err
+}
+
+// sinceEncryption returns a catalog without the plaintext generations that precede the encrypted ones, and
+// names those.
+func sinceEncryption(cmd *cobra.Command, place *storage.Place, catalog *backup.Catalog) *backup.Catalog {
+	since, earlier := catalog.SinceEncryption()
+	for _, g := range earlier {
+		warnOf(cmd, fmt.Sprintf("%s is older than the encrypted generations, and is left out because it is plaintext: "+
+			"to list, check or restore it, give this path and no key", place.Sub(g.Name())))
+	}
+	return since
 }
 
 // previewLatest prints for each cluster what a restore without --until would do.

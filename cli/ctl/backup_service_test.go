@@ -36,6 +36,27 @@ func addGeneration(t *testing.T, place string) string {
 	return named
 }
 
+// The drill passes after a service has got a key, but no plaintext generation can follow the encrypted ones.
+func TestPlaintextGenerationsBeforeEncryptedOnes(t *testing.T) {
+	newCluster(t)
+	place, key := t.TempDir(), filepath.Join(t.TempDir(), "key")
+	ctl(t, "kv", "put", "a", "1")
+	ctl(t, "backup", "--new-key", key)
+	plain := addGeneration(t, place)
+	fail(t, "is not encrypted", "restore", place, "--check", "--crypter.key-file", key)
+	runUntil(t, "is good", "backup", place, "--every", "1s", "--crypter.key-file", key)
+	drills := [][]string{{"backup", place, "--list"}, {"restore", place, "--check"}}
+	for _, drill := range drills {
+		require.Contains(t, succeed(t, append(drill, "--crypter.key-file", key)...), plain+" is older")
+		succeed(t, drill[0], plain, drill[2])
+		fail(t, "", drill...)
+	}
+	addGeneration(t, place)
+	for _, drill := range drills {
+		fail(t, "", append(drill, "--crypter.key-file", key)...)
+	}
+}
+
 // interruptLoad begins a restore into a keyspace, and ends it before the first row.
 func interruptLoad(t *testing.T, pd, dir, keyspace string) {
 	refuse := func(context.Context, backup.Part) error { return os.ErrClosed }

@@ -184,6 +184,9 @@ func (r *restores) checkBackups(ctx context.Context, cmd *cobra.Command, places 
 	if err != nil {
 		return err
 	}
+	if len(catalog.Generations) > 0 {
+		catalog = sinceEncryption(cmd, places[0], catalog)
+	}
 	var shown shownRestore
 	p := newProgress(cmd.ErrOrStderr(), "read", 0, r.quiet)
 	o, clusters := restoreSteps(cmd, p, r.quiet), catalog.Clusters()

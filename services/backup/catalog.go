@@ -34,6 +34,20 @@ func (c *Catalog) Of(cluster uint64) *Catalog {
 	return &Catalog{c.place, where(c.Generations, func(g *Generation) bool { return g.Cluster == cluster })}
 }
 
+// SinceEncryption splits the catalog of a place with keys. earlier are the plaintext generations from the
+// time before the service got its key. The keys cannot authenticate them, so they are not read, but they are
+// no damage either. A plaintext generation that is newer than the first encrypted one may be forged. It stays
+// in since, where reading it fails.
+func (c *Catalog) SinceEncryption() (since *Catalog, earlier []*Generation) {
+	first := slices.IndexFunc(c.Generations, func(g *Generation) bool { return g.encrypted && g.Finished() })
+	if first < 0 || !c.place.Encrypts() {
+		return c, nil
+	}
+	earlier = where(c.Generations[:first], func(g *Generation) bool { return !g.encrypted && g.Finished() })
+	rest := where(c.Generations, func(g *Generation) bool { return !slices.Contains(earlier, g) })
+	return &Catalog{c.place, rest}, earlier
+}
+
 func where(all []*Generation, selects func(*Generation) bool) []*Generation {
 	return slices.DeleteFunc(slices.Clone(all), func(g *Generation) bool { return !selects(g) })
 }

@@ -27,6 +27,8 @@ type Generation struct {
 	// The names of the objects show these fields, so they need no key. logged is set if there is a log.
 	Cluster, Timestamp        uint64
 	Complete, Checked, logged bool
+	// encrypted is set if any object is.
+	encrypted bool
 	// Expired is the server's time when the generation expired, or zero.
 	Expired time.Time
 	place   *storage.Place
@@ -108,6 +110,7 @@ func OpenCatalog(ctx context.Context, place *storage.Place, cluster uint64) (*Ca
 		_, g.Complete = find(objects, ManifestName)
 		_, g.Checked = find(objects, checkedMark)
 		_, g.logged = find(objects, changesDir+"/")
+		g.encrypted = slices.ContainsFunc(objects, func(o storage.Object) bool { return o.Encrypted })
 		if mark, found := find(objects, expiredMark); found {
 			g.Expired = mark.Modified
 		}

@@ -88,7 +88,7 @@ func (p *Place) CheckKey(o Object) error {
 		return &KeyError{name + " is encrypted: name the file with its key by --crypter.key-file"}
 	case !o.Encrypted && p.Encrypts():
 		return &KeyError{name + " is not encrypted, and with --crypter.key-file only encrypted objects are accepted: " +
-			"leave the flag out to read it, and give encrypted backups a URL of their own"}
+			"if you trust it, leave the flag out to read it"}
 	}
 	return nil
 }
