@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/rpc/authority"
 )
 
 func run(t *testing.T, args ...string) (out string, err error) {
@@ -129,6 +131,8 @@ func TestFileOfPD(t *testing.T) {
 	require.NoError(t, c.Load(filepath.Join("testdata", "pd.toml")))
 	require.EqualValues(t, []string{"zone", "host"}, c.Server().Schedule.LocationLabels)
 	_, err = run(t, "--config-check", "--config", file(t, "[replication]\nisolation-level = 'zone'"))
+	require.NoError(t, err)
+	_, err = run(t, "--config-check", "--config", file(t, "[replication]\nisolation-level = 'site'"))
 	require.ErrorContains(t, err, "replication.isolation-level is")
 	_, err = run(t, "--config-check", "--config", file(t, "[schedul]\nleader-schedule-limit = 6"))
 	require.ErrorContains(t, err, "unknown keys: schedul")
@@ -143,4 +147,22 @@ func TestTheUnitWaitsForTheStop(t *testing.T) {
 	seconds, err := strconv.Atoi(string(limit[1]))
 	require.NoError(t, err)
 	require.Greater(t, time.Duration(seconds)*time.Second, closeLimit)
+}
+
+func TestConfigCheckFindsAKeyThatEtcdCannotRead(t *testing.T) {
+	a, err := authority.Open(t.TempDir())
+	require.NoError(t, err)
+	f, err := a.Issue("member", "127.0.0.1")
+	require.NoError(t, err)
+	args := []string{
+		"--config-check", "--data-dir", t.TempDir(), "--client-urls", "https://127.0.0.1:1", "--peer-urls",
+		"https://127.0.0.1:2", "--cacert", f.CA, "--cert", f.Cert, "--key", f.Key,
+	}
+	_, err = run(t, args...)
+	require.NoError(t, err)
+	key, err := os.ReadFile(f.Key)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(f.Key, append([]byte("\ufeff"), key...), 0o600))
+	_, err = run(t, args...)
+	require.ErrorContains(t, err, "without a byte-order mark")
 }

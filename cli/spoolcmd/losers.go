@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/internal/encryption"
+	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/spool/queue"
 )
 
@@ -44,7 +45,7 @@ running spool.`,
 			}
 			defer func() { _ = f.Close() }() // only reads
 			o, out := cfg.options(), bufio.NewWriter(cmd.OutOrStdout())
-			return cmp.Or(errors.Annotate(o.DecryptLosers(cmd.Context(), out, f), name), out.Flush())
+			return cmp.Or(errors.Annotate(o.DecryptLosers(cmd.Context(), out, files.Text(f)), name), out.Flush())
 		},
 	}
 	f := cmd.Flags()

@@ -59,6 +59,10 @@ func Raw(ctx context.Context, c *client.Cluster, keyspace string) (raw *rawkv.Cl
 
 // Txn is Raw for transactions.
 func Txn(ctx context.Context, c *client.Cluster, keyspace string) (*txnkv.Client, error) {
+	security := securityOf(c) // the library reads these files itself, and would otherwise retry each request
+	if _, err := security.ToTLSConfig(); err != nil {
+		return nil, errors.Annotate(err, "TiKV's client cannot read the files of TLS: save them as UTF-8 without a byte-order mark")
+	}
 	pd, err := PD(ctx, c, tikv.ModeTxn, keyspace)
 	if err != nil {
 		return nil, err

@@ -4,13 +4,16 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"testing"
 
 	textlog "github.com/pingcap/log"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/rpc/authority"
 )
 
 func TestNoCluster(t *testing.T) {
@@ -37,4 +40,21 @@ func TestTheClientDoesNotEndTheProcess(t *testing.T) {
 		require.NoError(t, setClientLog(verbose))
 		textlog.L().Fatal("critical error")
 	}
+}
+
+func TestFilesThatTheLibraryCannotRead(t *testing.T) {
+	a, err := authority.Open(t.TempDir())
+	require.NoError(t, err)
+	files, err := a.Issue("spool")
+	require.NoError(t, err)
+	ca, err := os.ReadFile(files.CA)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(files.CA, append([]byte("\ufeff"), ca...), 0o600))
+	s := httptest.NewServer(http.NotFoundHandler())
+	defer s.Close()
+	c, err := client.New(client.Options{PD: s.Listener.Addr().String(), Files: files})
+	require.NoError(t, err)
+	defer c.Close()
+	_, err = Txn(t.Context(), c, "")
+	require.ErrorContains(t, err, "without a byte-order mark")
 }

@@ -1,7 +1,9 @@
 package meta
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
 	stderrors "errors"
 	"fmt"
 	"os"
@@ -18,7 +20,7 @@ import (
 // the content of its data directory. It writes nothing and asks no other member, and this member may be
 // running: the result is then files.ErrNotChecked instead of nil.
 func Check(cfg Config) error {
-	if err := checkURLs(&cfg); err != nil {
+	if err := cmp.Or(checkURLs(&cfg), checkKeyPair(&cfg)); err != nil {
 		return err
 	}
 	known, err := membersOnDisk(databaseIn(cfg.DataDir))
@@ -62,6 +64,18 @@ func checkURLs(cfg *Config) error {
 	return nil
 }
 
+// checkKeyPair reads the certificate and its key as etcd does at its start. etcd takes only the files' names,
+// and unlike package rpc, it knows no byte-order marks.
+func checkKeyPair(cfg *Config) error {
+	f := cfg.Security.Files()
+	if !f.Enabled() {
+		return nil
+	}
+	_, err := tls.LoadX509KeyPair(f.Cert, f.Key)
+	return errors.Annotatef(err, "the scheduler's etcd cannot read %s and %s: save them as UTF-8 without a byte-order mark",
+		f.Cert, f.Key)
+}
+
 // checkBesideRunning is the rest of Check while a running member has locked etcd's file.
 func checkBesideRunning(cfg *Config) error {
 	saved, err := os.ReadFile(filepath.Join(cfg.DataDir, keysCopyFile))
@@ -83,7 +97,7 @@ func checkBesideRunning(cfg *Config) error {
 // CheckNextStart is Check within the process of a running member (encryption.Policy.Recheck). It does not use
 // etcd, so the member may be closing.
 func (n *Member) CheckNextStart(ctx context.Context, next Config) error {
-	if err := checkURLs(&next); err != nil {
+	if err := cmp.Or(checkURLs(&next), checkKeyPair(&next)); err != nil {
 		return err
 	}
 	return n.cfg.Encryption.Recheck(next.Encryption.Config, func(p *encryption.Policy) error {

@@ -360,6 +360,9 @@ func (n *Member) embedConfig(g group) (*embed.Config, error) {
 	}
 	ec.ListenClientUrls, ec.ListenPeerUrls = nil, nil // serve.go listens
 	if f := n.cfg.Security.Files(); f.Enabled() {
+		if err := checkKeyPair(&n.cfg); err != nil {
+			return nil, err
+		}
 		ec.PeerTLSInfo.TrustedCAFile, ec.PeerTLSInfo.CertFile, ec.PeerTLSInfo.KeyFile = f.CA, f.Cert, f.Key
 	}
 	ec.InitialCluster = g.initial

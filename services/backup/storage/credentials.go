@@ -14,6 +14,8 @@ import (
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/internal/files"
 )
 
 // The library's Chain is not used. It hides the errors of its providers and ends as an anonymous client, and
@@ -57,7 +59,7 @@ func findCredentials(u *location, region string, transport *http.Transport) (*pr
 			Client:  &http.Client{Transport: transport, Timeout: credentialsTimeout},
 			RoleARN: env("AWS_ROLE_ARN"), STSEndpoint: cmp.Or(endpoint, tokenService(region)),
 			GetWebIDTokenExpiry: func() (*credentials.WebIdentityToken, error) {
-				token, err := os.ReadFile(tokenFile)
+				token, err := files.ReadText(tokenFile)
 				return &credentials.WebIdentityToken{Token: strings.TrimSpace(string(token))}, err
 			},
 		}}, nil

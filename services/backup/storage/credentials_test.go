@@ -90,7 +90,7 @@ func TestSourcesOfCredentials(t *testing.T) {
 		require.Contains(t, signed.Load(), "Credential="+key+"/")
 	}
 	token := filepath.Join(t.TempDir(), "token")
-	require.NoError(t, os.WriteFile(token, []byte("token\n"), 0o600))
+	require.NoError(t, os.WriteFile(token, []byte("\ufefftoken\r\n"), 0o600))
 	shared := "[backup]\naws_access_key_id = SHARED\naws_secret_access_key = s\n"
 	require.NoError(t, os.WriteFile(os.Getenv("AWS_SHARED_CREDENTIALS_FILE"), []byte(shared), 0o600))
 	t.Setenv("AWS_PROFILE", "backup")
