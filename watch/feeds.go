@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/shoal-kv/shoal/client"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/internal/watchprogress"
 	"github.com/shoal-kv/shoal/proto/errtext"
@@ -379,7 +380,7 @@ func (w *Watcher) ended(f *registration, failed *cdcpb.Error, now time.Time) {
 		return // of a request before watchRaw
 	case failed.Compatibility != nil:
 		final = &RefusedError{failed.Compatibility.RequiredVersion}
-		if w.from && !w.options.Txn {
+		if w.from && !w.options.Txn && errcode.OfText(final.Error()) != errcode.Denied {
 			final = &RefusedError{errFromRaw.Error() + ": " + failed.Compatibility.RequiredVersion}
 		}
 	case failed.NotLeader.GetLeader().GetStoreId() != 0:

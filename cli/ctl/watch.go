@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/tikv/client-go/v2/oracle"
 
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/watch"
 )
@@ -59,7 +60,7 @@ continue from there.
 
 A bulk load is not among the changes of transactions, nor is a range that a client of
 TiKV deletes. The command warns of such a gap, and the next line with "resolved" has
-it in "gaps".`,
+it in "gaps". After a gap before --until, the command fails at its end.`,
 		Example: `  shoal ctl watch
   shoal ctl watch user/ --old
   shoal ctl watch user/ --from 10m -o json | program
@@ -111,6 +112,9 @@ func (w *watching) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
+	if until > 0 && until < o.From {
+		return errors.Errorf("--until is %s, which is before --from", form.TimeOf(until))
+	}
 	opening, cancel := context.WithTimeout(ctx, w.timeout)
 	defer cancel()
 	if err := w.checkCertificate(opening); err != nil {
@@ -137,6 +141,10 @@ func (p *changePrinter) end(cmd *cobra.Command, err error) error {
 	}
 	if p.resolved > 0 && !p.raw && !tooOld {
 		cmd.PrintErrf("continue with --from %d\n", p.resolved)
+	}
+	if err == nil && p.incomplete {
+		return errors.New("the changes up to --until have a gap, so some are missing: read the present keys with " +
+			p.ctl("kv scan"))
 	}
 	return p.advise(err)
 }
@@ -185,7 +193,13 @@ func (w *watching) advise(err error) error {
 		return errors.Errorf("%v; %s shows such transactions, and --memory raises the limit", err, w.ctl("txn list"))
 	}
 	var refused *watch.RefusedError
-	if stderrors.As(err, &refused) && (w.old || w.sorted) && !w.txn {
+	switch {
+	case !stderrors.As(err, &refused):
+	case errcode.OfText(err.Error()) == errcode.Denied:
+		if w.keyspace == "" && !w.all && strings.Contains(err.Error(), "keyspace") {
+			return fmt.Errorf("%w; name your --keyspace, or give a prefix that begins with neither r nor x", err)
+		}
+	case (w.old || w.sorted) && !w.txn:
 		return errors.Annotate(err, "--old and --sorted are for transactions")
 	}
 	var old *watch.TooOldError
@@ -207,6 +221,8 @@ type changePrinter struct {
 	until, resolved uint64
 	// gaps are printed with the next resolved timestamp.
 	gaps []jsonGap
+	// incomplete is set if a gap begins before until.
+	incomplete bool
 	// printed is the timestamp of the newest printed change. told is the last timestamp that was printed as
 	// resolved, and news is set if changes were printed after that line.
 	printed, told uint64
@@ -239,6 +255,7 @@ func (p *changePrinter) print(b watch.Batch) error {
 		}
 	}
 	for i := range b.Gaps {
+		p.incomplete = p.incomplete || b.Gaps[i].After < p.until
 		if err := p.noteGap(&b.Gaps[i]); err != nil {
 			return err
 		}

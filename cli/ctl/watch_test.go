@@ -2,6 +2,7 @@ package ctl
 
 import (
 	"bytes"
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -33,6 +34,25 @@ func TestWatchPrintsResolvedUnderSteadyWrites(t *testing.T) {
 	gap := watch.Gap{Range: watch.Range{Start: []byte("a")}, After: 40, Cause: "a bulk load"}
 	require.NoError(t, p.print(watch.Batch{Gaps: []watch.Gap{gap}, Resolved: 30}))
 	require.JSONEq(t, `{"resolved":50,"gaps":[{"start":"a","end":"","after":40,"cause":"a bulk load"}]}`, printed(50))
+}
+
+func TestWatchOfAPeriodFailsAfterAGap(t *testing.T) {
+	cmd := &cobra.Command{}
+	cmd.SetErr(io.Discard)
+	for until, fails := range map[uint64]bool{0: false, 40: false, 41: true} {
+		p := changePrinter{watching: &watching{options: &options{}}, out: io.Discard, until: until}
+		require.NoError(t, p.print(watch.Batch{Gaps: []watch.Gap{{After: 40}}, Resolved: 50}))
+		require.Equal(t, fails, p.end(cmd, nil) != nil, until)
+	}
+	_, err := runWith("", "watch", "--pd", scheduler(t), "--from", "471640886866608129", "--until", "471640886866608128")
+	require.ErrorContains(t, err, "before --from")
+}
+
+func TestWatchWithoutAGrant(t *testing.T) {
+	w := &watching{options: &options{}, old: true}
+	denied := &watch.RefusedError{Reason: "permission denied: certificate 'shop' may not read the keys of all keyspaces"}
+	require.Regexp(t, "^[^;]*permission denied.*name your --keyspace", w.advise(denied))
+	require.NotContains(t, w.advise(denied).Error(), "for transactions")
 }
 
 func TestWatchAdvisesOnlyWhatWorksAfterARestore(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/tikv/client-go/v2/oracle"
 
 	"github.com/shoal-kv/shoal/test/testkit/process"
 	"github.com/shoal-kv/shoal/watch"
@@ -96,6 +97,10 @@ func TestGrantsForChangesAndBulkLoads(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, everything.Close()) }()
 	require.Contains(t, refusal(ctx, t, everything), denied+"read ")
+	past, err := c.watch(ctx, watch.Options{From: oracle.GoTimeToTS(time.Now())})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, past.Close()) }()
+	require.NotContains(t, refusal(ctx, t, past), "only for transactions")
 
 	rows := filepath.Join(t.TempDir(), "rows.csv")
 	require.NoError(t, os.WriteFile(rows, []byte("key,value\nb,loaded\n"), 0o600))
