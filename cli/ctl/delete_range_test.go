@@ -41,7 +41,7 @@ func TestADeletedRangeAndEmptyValuesReachAllCopies(t *testing.T) {
 	ctx, count := t.Context(), testsize.Pick(step, 1_000_000)
 	from, dir := shoaltest.Start(t, shoaltest.Stores(1), shoaltest.OnDisk()).PD(), filepath.Join(t.TempDir(), "backup")
 	t.Setenv(endpointsVariable, from)
-	ctl(t, "kv", "put", "--txn", "a", "")
+	ctl(t, "kv", "put", "--txn", "a", "", "--read-as", "text")
 	db, key := openDB(t, from), func(i int) []byte { return fmt.Appendf(nil, "k/%07d", i) }
 	for first := 0; first < count; first += step {
 		require.NoError(t, db.Update(ctx, func(tx *shoal.Tx) error {

@@ -16,7 +16,7 @@ var (
 	// mayBeEmptyFlags are the open ends of a range, the files that switch TLS on, and a restore's target.
 	// A backup refuses an empty key file itself, because its service reports that to the scheduler.
 	mayBeEmptyFlags = []string{"start", "end", "cacert", "cert", "key", "to-prefix", keyFileFlag}
-	// mayBeEmptyArgs are names in the commands' usage lines.
+	// mayBeEmptyArgs are names in the commands' usage lines. refuseEmptyValue checks the values of writes.
 	mayBeEmptyArgs = []string{"START", "END", "VALUE", "OLD", "NEW", "COMMAND"}
 )
 
@@ -43,6 +43,15 @@ func refuseEmpty(cmd *cobra.Command, args []string) (err error) {
 		}
 	}
 	return err
+}
+
+// refuseEmptyValue returns an error if a command would write an empty value that --read-as does not confirm.
+// Otherwise `make-config | shoal ctl kv put config -` would erase the value whenever make-config fails.
+func refuseEmptyValue(cmd *cobra.Command, value []byte) error {
+	if len(value) > 0 || cmd.Flags().Changed("read-as") {
+		return nil
+	}
+	return errors.New("the value " + unsetVariable + ". To write an empty value, add --read-as text")
 }
 
 func isEmpty(v pflag.Value) bool {

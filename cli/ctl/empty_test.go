@@ -1,6 +1,8 @@
 package ctl
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -31,6 +33,13 @@ func TestEachCommandRefusesAnEmptyKeyspace(t *testing.T) {
 	require.Greater(t, checked, 25)
 }
 
+func TestOtherJSONIsNoEmptyPlan(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "plan.json")
+	require.NoError(t, os.WriteFile(file, []byte("{}"), 0o600))
+	_, err := runWith("", "--pd", scheduler(t), "recover", "apply", file)
+	require.ErrorContains(t, err, "is no plan")
+}
+
 func TestEmptyWords(t *testing.T) {
 	pd := scheduler(t)
 	for line, empty := range map[string]string{
@@ -43,8 +52,11 @@ func TestEmptyWords(t *testing.T) {
 		"region split 2 a $":              "KEY",
 		"placement replicas --prefix $ 1": "the prefix",
 		"recover plan f --lost-stores $":  "--lost-stores",
-		"kv put a $":                      "",
-		"kv cas a $ $":                    "",
+		"kv put a $":                      "the value",
+		"kv put a -":                      "the value",
+		"kv cas a b $":                    "the value",
+		"kv put a $ --read-as text":       "",
+		"kv cas a $ b":                    "",
 		"kv del $ --read-as hex":          "",
 		"kv scan $ --end $":               "",
 		"placement replicas a $ 1":        "",
@@ -60,4 +72,6 @@ func TestEmptyWords(t *testing.T) {
 			require.ErrorContains(t, err, empty+" "+unsetVariable, line)
 		}
 	}
+	_, err := runWith("put a 1\nput b ''\n", "--pd", pd, "kv", "atomic")
+	require.ErrorContains(t, err, "line 2: the value "+unsetVariable)
 }

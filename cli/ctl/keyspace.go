@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -62,15 +63,12 @@ what the cluster holds: keyspaces. If the command fails because a region cannot 
 split, run it again.
 
 A keyspace can hold transactions, which Shoal's clients use, and raw keys. In the other
-commands, --keyspace selects the kind that it has keys of, and transactions while it is
-empty. Create it with --txn=false, and they always select its raw keys by default; with
---txn, always its transactions.`,
+commands, --keyspace selects its transactions while it has no raw keys. Create it with
+--txn=false, and they always select its raw keys by default; with --txn, always its
+transactions.`,
 		func(pd *pdapi.Client, ctx context.Context, name string) (api.Keyspace, error) {
-			k := api.NewKeyspace{Name: name}
-			if chosen != "" {
-				k.Config = map[string]string{defaultKeys: string(chosen)}
-			}
-			return pd.CreateConfiguredKeyspace(ctx, k)
+			config := map[string]string{defaultKeys: string(cmp.Or(chosen, newKeys))}
+			return pd.CreateConfiguredKeyspace(ctx, api.NewKeyspace{Name: name, Config: config})
 		})
 	cmd.Example = "  shoal ctl keyspace create shop\n  shoal ctl keyspace create cache --txn=false"
 	chosen.addFlag(cmd.Flags(), "let --keyspace always select its transactions by default, or with --txn=false its raw keys")

@@ -14,12 +14,17 @@ import (
 	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/scheduler/api"
 	pdgrpc "github.com/shoal-kv/shoal/scheduler/client"
 )
 
 // A command uses either raw keys or transactions. Without --txn, it uses the set that the cluster or keyspace
 // holds, and transactions if that holds nothing. A fixed default would be wrong for half of all keyspaces: a
 // deletion or an export of the empty set would succeed, and miss every key.
+//
+// But keys expire and are deleted, so the present keys alone must not decide where a command writes: the
+// nightly import into an emptied cache would become transactions, which its programs do not read. In one
+// keyspace, such a command therefore uses the same set each time, or fails (see doubtAbout).
 
 // keySet is the value of --txn. It is empty if the command line has made no choice.
 type keySet string
@@ -27,12 +32,27 @@ type keySet string
 const (
 	txnKeys keySet = "txn"
 	rawKeys keySet = "raw"
+	// presentKeys replaces the empty choice of a command that only reads or deletes keys.
+	presentKeys keySet = "present"
+	// newKeys is the record of a keyspace that was created without --txn.
+	newKeys keySet = "new"
 )
 
 // defaultKeys is the entry in a keyspace's configuration that has the keySet of commands without --txn.
 const defaultKeys = "shoal_default_keys"
 
 const txnFlagHelp = "use transactions, or with --txn=false raw keys (default: those that exist, else transactions)"
+
+// named reports whether a user has chosen one of the two sets.
+func (s *keySet) named() bool { return *s == txnKeys || *s == rawKeys }
+
+// or returns s, or if that is empty, the set that a keyspace's record names.
+func (s *keySet) or(k api.Keyspace) keySet {
+	if recorded := keySet(k.Config[defaultKeys]); *s == "" && recorded.named() {
+		return recorded
+	}
+	return *s
+}
 
 // addFlag adds --txn.
 func (s *keySet) addFlag(flags *pflag.FlagSet, usage string) {
@@ -139,7 +159,7 @@ func (o *options) scheduler(ctx context.Context) (*pdgrpc.Client, error) {
 
 // keyspaceUsesTxn is usesTxn for a keyspace. It needs no more rights than the keyspace's clients have.
 func (o *options) keyspaceUsesTxn(ctx context.Context, name string, chosen keySet) (bool, error) {
-	if chosen != "" {
+	if chosen.named() {
 		return chosen == txnKeys, nil
 	}
 	scheduler, err := o.scheduler(ctx)
@@ -152,33 +172,55 @@ func (o *options) keyspaceUsesTxn(ctx context.Context, name string, chosen keySe
 	} else if err != nil {
 		return false, err
 	}
-	if recorded := keySet(k.Config[defaultKeys]); recorded != "" {
+	recorded := keySet(k.Config[defaultKeys])
+	if recorded.named() {
 		return recorded == txnKeys, nil
 	}
 	raw, err := hasKeys(ctx, o.reached, name, rawKeys)
 	if errcode.Of(err) == errcode.Denied { // the client's grants are for prefixes, which only raw keys have
 		return false, nil
 	}
-	both := false
-	if raw {
-		both, err = hasKeys(ctx, o.reached, name, txnKeys)
+	txn := false
+	if err == nil {
+		txn, err = hasKeys(ctx, o.reached, name, txnKeys)
 	}
-	if both {
-		return false, errors.Errorf("keyspace %q has both transactions and raw keys, and nothing was done: "+
-			"choose with --txn or --txn=false", name)
+	if err != nil {
+		return false, errors.Annotatef(err,
+			"cannot find out which keys keyspace %q has (--txn and --txn=false need not ask)", name)
 	}
-	return !raw, errors.Annotatef(err, "cannot find out which keys keyspace %q has (--txn and --txn=false need not ask)", name)
+	if doubt := doubtAbout(raw, txn, recorded, chosen); doubt != "" {
+		return false, errors.Errorf("keyspace %q %s, and nothing was done: choose with --txn or --txn=false", name, doubt)
+	}
+	return !raw, nil
+}
+
+// doubtAbout returns the reason why a keyspace with these keys and this record leaves a command's choice
+// open, or "". An empty new keyspace gets transactions, so its raw keys must never be a writer's default.
+func doubtAbout(raw, txn bool, recorded, chosen keySet) string {
+	switch {
+	case raw && txn:
+		return "has both transactions and raw keys"
+	case chosen == presentKeys:
+		return ""
+	case raw && recorded == newKeys:
+		return "has raw keys, but was created without --txn=false"
+	case !raw && !txn && recorded != newKeys:
+		return "is empty, and has no record of which keys its programs use"
+	}
+	return ""
 }
 
 // recordRawKeys makes raw keys the default of a keyspace that is about to lose them all. Otherwise the import
-// that fills it again would write transactions, which its clients do not read.
+// that fills it again would need --txn=false.
 func (o *options) recordRawKeys(ctx context.Context, name string) error {
 	scheduler, err := o.scheduler(ctx)
 	if err != nil {
 		return err
 	}
-	if k, err := scheduler.Keyspace(ctx, name); err != nil || k.Config[defaultKeys] != "" {
+	if k, err := scheduler.Keyspace(ctx, name); err != nil {
 		return err
+	} else if recorded := keySet(k.Config[defaultKeys]); recorded.named() {
+		return nil
 	}
 	pd, err := o.api()
 	if err == nil {
@@ -187,7 +229,8 @@ func (o *options) recordRawKeys(ctx context.Context, name string) error {
 	return err
 }
 
-// hasKeys reports whether one of a keyspace's two sets has a key.
+// hasKeys reports whether one of a keyspace's two sets has a key. The locks of "ctl lock" do not count,
+// because they are transactions in every keyspace.
 func hasKeys(ctx context.Context, cluster *client.Cluster, keyspace string, set keySet) (has bool, err error) {
 	c, err := kvclient.Open(ctx, cluster, kvclient.Options{Keyspace: keyspace, Raw: set == rawKeys})
 	if err != nil {
@@ -196,8 +239,13 @@ func hasKeys(ctx context.Context, cluster *client.Cluster, keyspace string, set 
 	defer c.Close(ctx)
 	err = rawclient.AtRate(ctx, func(ctx context.Context) error {
 		s, err := c.Snapshot(ctx, kvclient.Level{})
-		if err == nil {
-			_, has, err = c.Page(ctx, s, kvclient.Scan{KeysOnly: true}, 0)
+		for q := (kvclient.Scan{KeysOnly: c.Raw()}); err == nil; {
+			var rows []kvclient.Row
+			rows, _, err = c.Page(ctx, s, q, 1)
+			if has = len(rows) > 0; !has || !lockHolder.Match(rows[0].Value) {
+				break
+			}
+			q.Start = slices.Concat(rows[0].Key, []byte{0})
 		}
 		return err
 	})

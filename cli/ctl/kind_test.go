@@ -11,6 +11,7 @@ import (
 	"github.com/shoal-kv/shoal"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/local"
+	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/shoaltest"
 )
 
@@ -113,4 +114,31 @@ func TestCommandsFindTheKeysOfAKeyspace(t *testing.T) {
 	ctl(t, "kv", "put", "new", "1", "--keyspace", "cache")
 	require.Equal(t, "1\n", ctl(t, "kv", "get", "new", "--keyspace", "cache", "--txn=false"))
 	require.Regexp(t, `"report" cannot be used .*--keyspace`, errorOf(t, "kv put report done"))
+}
+
+// A script for raw keys must not write transactions after the keyspace's last key is gone.
+func TestAnEmptiedKeyspaceDoesNotChangeItsKind(t *testing.T) {
+	pd := shoaltest.Start(t, shoaltest.Stores(1)).PD()
+	t.Setenv(endpointsVariable, pd)
+	_, err := apiOf(t, pd).CreateConfiguredKeyspace(t.Context(), api.NewKeyspace{Name: "old"})
+	require.NoError(t, err)
+	ctl(t, "kv", "put", "a", "1", "--keyspace", "old", "--txn=false")
+	for _, lock := range []string{"first", "second"} {
+		ctl(t, "kv", "put", lock, "process 7 on host", "--keyspace", "old", "--txn")
+	}
+	ctl(t, "kv", "put", "a", "2", "--keyspace", "old")
+	require.Equal(t, "2\n", ctl(t, "kv", "get", "a", "--keyspace", "old", "--txn=false"), "locks are no keys")
+	ctl(t, "kv", "del", "--prefix", "a", "--keyspace", "old")
+	for _, line := range []string{"kv put a 3", "kv add a", "kv import - --format csv", "watch", "placement replicas a b 1"} {
+		require.Regexp(t, "is empty.*choose with --txn or --txn=false", errorOf(t, line+" --keyspace old"))
+	}
+	require.Contains(t, errorOf(t, "kv get a --keyspace old"), "there is no key")
+	ctl(t, "kv", "put", "third", "data", "--keyspace", "old", "--txn")
+	ctl(t, "kv", "put", "a", "4", "--keyspace", "old")
+	require.Equal(t, "4\n", ctl(t, "kv", "get", "a", "--keyspace", "old", "--txn"))
+
+	ctl(t, "keyspace", "create", "new")
+	ctl(t, "kv", "put", "a", "1", "--keyspace", "new", "--txn=false")
+	require.Equal(t, "1\n", ctl(t, "kv", "get", "a", "--keyspace", "new"))
+	require.Contains(t, errorOf(t, "kv put a 2 --keyspace new"), "was created without --txn=false")
 }

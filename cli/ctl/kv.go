@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -23,6 +24,8 @@ type kv struct {
 	// chosen is --txn. txn is set once the command is known to use transactions.
 	chosen keySet
 	txn    bool
+	// unchosen is the choice without --txn: presentKeys, or empty for a command that writes keys.
+	unchosen keySet
 }
 
 // forms are the encodings of keys and values: one for arguments and flags, and one for answers.
@@ -85,8 +88,9 @@ In a cluster with keyspaces, --keyspace chooses one. Without it, the keys are th
 of transactions that belong to no keyspace. A keyspace can hold both kinds of keys.
 --txn chooses its transactions, and --txn=false its raw keys. The default is the
 choice of "keyspace create", if that had such a flag. Otherwise it is the kind that
-the keyspace has keys of, or transactions if it has none. If it has both, the
-commands need the flag.
+the keyspace has keys of, and if it has both, the commands need the flag. A write also
+needs it in two cases: if "keyspace create" had no flag and there are raw keys, and in
+an empty keyspace that has no record of that command, such as DEFAULT.
 
 Keys and values are any bytes. In arguments and in answers they are written as
 
@@ -117,8 +121,9 @@ A value is never changed by default: one with a backslash needs --read-as, and
 	cmd.PersistentFlags().StringVar(&k.cf, "cf", "", "column `family` of raw keys: default, lock or write")
 	k.chosen.addFlag(cmd.PersistentFlags(), txnFlagHelp)
 	cmd.PersistentFlags().StringVar(&k.keyspace, "keyspace", "", keyspaceFlagHelp)
-	cmd.AddCommand(k.getCommand(), k.putCommand(), k.delCommand(), k.ttlCommand(), k.scanCommand(), k.exportCommand(),
-		k.importCommand(), k.countCommand(), k.casCommand(), k.addCommand(), k.atomicCommand())
+	cmd.AddCommand(k.onPresentKeys(k.getCommand()), k.putCommand(), k.onPresentKeys(k.delCommand()),
+		k.onPresentKeys(k.ttlCommand()), k.onPresentKeys(k.scanCommand()), k.onPresentKeys(k.exportCommand()),
+		k.importCommand(), k.onPresentKeys(k.countCommand()), k.casCommand(), k.addCommand(), k.atomicCommand())
 	return cmd
 }
 
@@ -140,7 +145,17 @@ func (k *kv) choice() keySet {
 	if k.chosen == "" && k.cf != "" {
 		return rawKeys
 	}
-	return k.chosen
+	return cmp.Or(k.chosen, k.unchosen)
+}
+
+// onPresentKeys marks a command that only reads or deletes keys.
+func (k *kv) onPresentKeys(cmd *cobra.Command) *cobra.Command {
+	run := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		k.unchosen = presentKeys
+		return run(cmd, args)
+	}
+	return cmd
 }
 
 // chooseKeys sets k.txn.
@@ -252,7 +267,8 @@ func (k *kv) putCommand() *cobra.Command {
 		Short: "Set the value of a key",
 		Long: `Set the value of a key. If VALUE is -, standard input is the value, byte for
 byte; a value that is one dash is written '\x2d', with --read-as escaped. Any value
-with a backslash needs --read-as: text takes it byte for byte.
+with a backslash needs --read-as: text takes it byte for byte. So does an empty value,
+because it may come from an unset variable or a program that has failed.
 
 With --ttl the key expires after that time, and a put without --ttl makes it permanent.
 Raw keys outside of keyspaces need stores with storage.enable-ttl for that.
@@ -288,6 +304,9 @@ With --lease the key of a transaction is deleted when that lease ends. A command
 				return errors.New("the key is empty; only client libraries write one")
 			case len(parsed) == 2:
 				value = parsed[1]
+			}
+			if err := refuseEmptyValue(cmd, value); err != nil {
+				return err
 			}
 			if cmd.Flags().Changed("lease") {
 				return k.done(cmd, k.putWithLease(cmd, parsed[0], value, leaseID))
@@ -370,7 +389,7 @@ func (k *kv) deleteRange(cmd *cobra.Command, doomed keyrange.Range) error {
 	ctx, stop := k.interruptible(cmd) // there may be many regions, each of which gets a request of its own
 	defer stop()
 	return k.withKV(ctx, func(r records) error {
-		if all := len(doomed.Start) == 0; all && !k.txn && k.choice() == "" {
+		if all := len(doomed.Start) == 0; all && !k.txn && k.choice() == presentKeys {
 			if err := k.recordRawKeys(ctx, k.keyspace); err != nil {
 				warnOf(cmd, "later commands need --txn=false, because the emptied keyspace is not recorded as raw: "+err.Error())
 			}

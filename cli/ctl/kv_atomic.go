@@ -136,6 +136,9 @@ func (k *kv) casCommand() *cobra.Command {
 				check.Condition, check.Value = kvclient.HasValue, words[1]
 			}
 			put := kvclient.Op{Kind: kvclient.Put, Key: words[0], Value: words[len(words)-1]}
+			if err := refuseEmptyValue(cmd, put.Value); err != nil {
+				return err
+			}
 			_, err = k.apply(cmd, &kvclient.Request{Checks: []kvclient.Check{check}, Ops: []kvclient.Op{put}})
 			return k.done(cmd, err)
 		},
@@ -241,6 +244,9 @@ func (k *kv) readSteps(cmd *cobra.Command) (*kvclient.Request, error) {
 		words, err := shell.Split(lines.Text())
 		if err == nil && len(words) > 2 { // the second word is the key
 			err = checkValues(cmd, words[2:]...)
+		}
+		if err == nil && len(words) == 3 && words[0] == "put" {
+			err = refuseEmptyValue(cmd, []byte(words[2]))
 		}
 		if err == nil && len(words) > 0 {
 			err = k.parseStep(r, words)

@@ -1,7 +1,6 @@
 package ctl
 
 import (
-	"cmp"
 	"context"
 	stderrors "errors"
 	"io"
@@ -77,7 +76,8 @@ func (i *imports) targetSpace(ctx context.Context, cmd *cobra.Command) (space ke
 		err = errors.Errorf("keyspace %q is not enabled", i.keyspace)
 	}
 	if err == nil {
-		i.txn, err = i.keyspaceUsesTxn(ctx, i.keyspace, cmp.Or(i.choice(), keySet(k.Config[defaultKeys])))
+		chosen := i.choice()
+		i.txn, err = i.keyspaceUsesTxn(ctx, i.keyspace, chosen.or(k))
 	}
 	return space, err
 }

@@ -92,7 +92,7 @@ func (c kvCluster) rawValues(t *testing.T) {
 	require.Equal(t, value, ctl(t, "kv", "get", "raw", "--raw"))
 	require.Equal(t, "OK\n", ctl(t, "kv", "put", "raw", `\x2d`, "--read-as", "escaped"))
 	require.Equal(t, "-\n", ctl(t, "kv", "get", "raw"))
-	require.Equal(t, "OK\n", ctl(t, "kv", "put", "empty", ""))
+	require.Equal(t, "OK\n", ctl(t, "kv", "put", "empty", "", "--read-as", "text"))
 	require.Equal(t, "\n", ctl(t, "kv", "get", "empty"))
 	require.JSONEq(t, `{"key":"empty","value":"","encoding":"escaped"}`, ctl(t, "kv", "get", "empty", "-o", "json"))
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -25,6 +26,9 @@ const (
 	// lockGuard is the name of the hidden command that runs the guard of a lock's command.
 	lockGuard = "lock-guard"
 )
+
+// lockHolder matches the value that the command gives its lock.
+var lockHolder = regexp.MustCompile(`^process \d+ on \S*$`)
 
 // locking is a run of `shoal ctl lock`.
 type locking struct {
@@ -163,7 +167,7 @@ func (l *locking) try(ctx context.Context, name []byte, how kvclient.Locking) (l
 			return lock, err
 		}
 	}
-	host, _ := os.Hostname() // the value is only a hint for administrators
+	host, _ := os.Hostname() // the host is only a hint for administrators
 	holder := fmt.Appendf(nil, "process %d on %s", os.Getpid(), host)
 	res, err := l.client.PutLock(ctx, name, holder, l.lease.id, how)
 	if err != nil {

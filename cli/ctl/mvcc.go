@@ -45,7 +45,7 @@ coming back. Old records are deleted: see "shoal ctl gc".`,
 			}
 			ctx, cancel := opts.context(cmd)
 			defer cancel()
-			return opts.connected(ctx, "", func(c *connection) error {
+			return opts.connected(ctx, presentKeys, func(c *connection) error {
 				h, now, err := q.read(ctx, opts, c, words[0])
 				if err != nil {
 					return err

@@ -79,7 +79,10 @@ func recoverApplyCommand(opts *options) *cobra.Command {
 				return err
 			}
 			var plan recovery.Plan
-			if err := json.Unmarshal(text, &plan); err != nil {
+			if err = json.Unmarshal(text, &plan); err == nil && plan.Regions == nil {
+				err = errors.New(`"rescues" is missing`)
+			}
+			if err != nil {
 				return errors.Annotatef(err, "%s is no plan that `shoal ctl recover plan` wrote", args[0])
 			}
 			ctx, cancel := opts.context(cmd)

@@ -1,7 +1,6 @@
 package ctl
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -46,7 +45,7 @@ func (s *scope) whole(ctx context.Context, o *options) (keyrange.Range, error) {
 	if err != nil {
 		return keyrange.Range{}, err
 	}
-	txn, err := o.keyspaceUsesTxn(ctx, s.keyspace, cmp.Or(s.chosen, keySet(k.Config[defaultKeys])))
+	txn, err := o.keyspaceUsesTxn(ctx, s.keyspace, s.chosen.or(k))
 	mode := keyspace.Raw
 	if txn {
 		mode = keyspace.Txn

@@ -62,7 +62,7 @@ from the list at that moment.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := opts.context(cmd)
 			defer cancel()
-			return opts.connected(ctx, "", func(c *connection) error {
+			return opts.connected(ctx, presentKeys, func(c *connection) error {
 				within, err := in.whole(ctx, opts)
 				if err != nil {
 					return err

@@ -45,7 +45,7 @@ its keyspace, as "shoal ctl txn list" shows them.`,
 			}
 			ctx, cancel := opts.context(cmd)
 			defer cancel()
-			return opts.connected(ctx, "", func(c *connection) error {
+			return opts.connected(ctx, presentKeys, func(c *connection) error {
 				if c.txn == nil {
 					return errors.New("the cluster holds no transactions, and other keys have no locks")
 				}

@@ -96,7 +96,7 @@ func TestAuditTrailAndMonitor(t *testing.T) {
 		StoreFlags: configured(t, security+"[raftstore]\npd-store-heartbeat-tick-interval = \"200ms\"\n"),
 	})
 	for _, command := range []string{
-		"keyspace create shop", "access grant root admin", "access grant ops monitor", "access audit",
+		"keyspace create shop --txn=false", "access grant root admin", "access grant ops monitor", "access audit",
 		"access grant shop write --keyspace shop --prefix " + mark, "config set max-replicas 1",
 		"kv put --txn=false --keyspace shop " + mark + " v",
 	} {
