@@ -180,8 +180,8 @@ func (o *options) keyspaceUsesTxn(ctx context.Context, name string, chosen keySe
 	if errcode.Of(err) == errcode.Denied { // the client's grants are for prefixes, which only raw keys have
 		return false, nil
 	}
-	txn := false
-	if err == nil {
+	txn := false // a read of transactions can wait for a lock, so it happens only if its result matters
+	if err == nil && doubtAbout(raw, false, recorded, chosen) != doubtAbout(raw, true, recorded, chosen) {
 		txn, err = hasKeys(ctx, o.reached, name, txnKeys)
 	}
 	if err != nil {
