@@ -64,7 +64,7 @@ type Options struct {
 	HTTP string
 }
 
-// Listen holds the addresses on which a store or scheduler listens, host:port each.
+// Listen holds the addresses of a store or scheduler, host:port each. Port 0 means a free one.
 type Listen struct {
 	// Addr is for clients and stores.
 	Addr string
@@ -73,6 +73,17 @@ type Listen struct {
 }
 
 func anyPort(string) Listen { return Listen{Addr: "127.0.0.1:0", Other: "127.0.0.1:0"} }
+
+// withPort replaces port 0 by a free port that the operating system never assigns. It could give one of its
+// own choice to another socket while a store is stopped, and the store could then not start again.
+func withPort(addr string) (string, error) {
+	host, found := strings.CutSuffix(addr, ":0")
+	if !found {
+		return addr, nil
+	}
+	free, err := rpc.FreeAddresses(strings.Trim(host, "[]"), 1)
+	return strings.Join(free, ""), err
+}
 
 func silence(string) *zap.Logger { return zap.NewNop() }
 
@@ -217,7 +228,12 @@ func (c *Cluster) StartStore(ctx context.Context, i int) (err error) {
 
 func (c *Cluster) start(ctx context.Context, s *store) (err error) {
 	cfg := *c.opts.Config
-	cfg.Server.Addr, cfg.Server.StatusAddr = s.listen.Addr, s.listen.Other
+	if cfg.Server.Addr, err = withPort(s.listen.Addr); err != nil {
+		return err
+	}
+	if cfg.Server.StatusAddr, err = withPort(s.listen.Other); err != nil {
+		return err
+	}
 	cfg.Server.AdvertiseAddr, cfg.Server.AdvertiseStatusAddr = "", ""
 	cfg.Storage.DataDir = s.dir
 	cfg.PD.Endpoints = strings.Split(c.PD(), ",")

@@ -5,6 +5,7 @@ package local_test
 import (
 	"context"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -22,6 +23,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/node"
 	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/scheduler/server"
+	"github.com/shoal-kv/shoal/test/testkit/connect"
 	"github.com/shoal-kv/shoal/test/testkit/leaks"
 )
 
@@ -56,6 +58,20 @@ func TestThreeSchedulers(t *testing.T) {
 	}
 	c.Close()
 	require.ErrorContains(t, c.StartStore(t.Context(), 0), "the cluster is closed")
+}
+
+// Operating systems assign ports from 32768 on. Another socket could take such a port from a stopped store.
+func TestNoStoreHasAnEphemeralPort(t *testing.T) {
+	c := start(t, local.Options{Stores: 1, InMemory: true})
+	require.NoError(t, c.AddStore(t.Context(), "added", local.Listen{Addr: "127.0.0.1:0", Other: "127.0.0.1:0"}))
+	stores, err := connect.To(t, c.PD()).API().Stores(t.Context())
+	require.NoError(t, err)
+	require.Len(t, stores, 2)
+	for _, s := range stores {
+		for _, addr := range []string{s.Store.Address, s.Store.StatusAddress} {
+			require.Less(t, netip.MustParseAddrPort(addr).Port(), uint16(32768), addr)
+		}
+	}
 }
 
 func TestPartsListenWhereTheyAreTold(t *testing.T) {

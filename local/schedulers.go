@@ -2,7 +2,6 @@ package local
 
 import (
 	"context"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,7 +10,6 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/client"
-	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/server"
 	"github.com/shoal-kv/shoal/services/sweeper"
 )
@@ -92,16 +90,12 @@ func (c *Cluster) schedulerConfigs() ([]server.Config, error) {
 	return configs, nil
 }
 
-// listenURL replaces port 0 by a free port, because a scheduler cannot listen on port 0.
+// listenURL returns the URL for an address of a scheduler, which cannot listen on port 0.
 func (c *Cluster) listenURL(addr string) (string, error) {
 	scheme := "http://"
 	if c.opts.Scheduler.Security.Enabled() {
 		scheme = "https://"
 	}
-	host, port, err := net.SplitHostPort(addr)
-	if err != nil || port != "0" {
-		return scheme + addr, errors.WithStack(err)
-	}
-	free, err := rpc.FreeAddresses(host, 1)
-	return scheme + strings.Join(free, ""), err
+	addr, err := withPort(addr)
+	return scheme + addr, err
 }
