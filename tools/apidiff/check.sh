@@ -25,16 +25,4 @@ for package in $packages; do
 	"$apidiff" -incompatible "$work/api" "$package" | sed -e '/: value changed from /d' -e "s|^- |$package: |"
 done >"$work/breaks"
 
-# A line such as "PACKAGE: (*Options).Age: removed" is accepted if the newest section of the changelog has Age in backquotes
-# under **Removed**. Package test/compat/promise applies the same rule.
-removed=$(awk '/^## / { section++ } /^\*\*/ { part = $0 } section == 1 && part == "**Removed**"' CHANGELOG.md |
-	tr '\n' ' ' | { grep -o '`[^`]*`' || true; })
-while IFS=: read -r package symbol change; do
-	grep -qwF -- "${symbol##*[. ]}" <<<"$removed" || echo "$package:$symbol:$change"
-done <"$work/breaks" >"$work/unlisted"
-
-if [ -s "$work/unlisted" ]; then
-	cat "$work/unlisted"
-	echo "These changes break programs that were written for the last release. test/compat/README.md explains what to do."
-	exit 1
-fi >&2
+go run ./test/compat/promise/breaks <"$work/breaks"

@@ -31,9 +31,7 @@ func repository(t testing.TB) fs.FS {
 }
 
 // removedNames returns the words in backquotes below removedHeading in the changelog's newest section.
-func removedNames(t testing.TB) map[string]bool {
-	changelog, err := fs.ReadFile(repository(t), "CHANGELOG.md")
-	require.NoError(t, err)
+func removedNames(changelog []byte) map[string]bool {
 	_, newest, _ := strings.Cut(string(changelog), "\n## ")
 	newest, _, _ = strings.Cut(newest, "\n## ")
 	_, removed, _ := strings.Cut(newest, removedHeading)

@@ -41,6 +41,8 @@ var (
 	Route = Kind{name: regexp.MustCompile(`([\w.-]*)(?:/\{[^}]*\})*/?$`), whole: true}
 	// Identifier: "method kv/engine.Table.Finish(string) error", or "python shoal.DB.put(ttl=)".
 	Identifier = Kind{name: regexp.MustCompile(`^\w+ (?:[\w/]+\.)*(?:\w+\((\w+)=|(\w+))`), whole: true}
+	// Break is a finding of apidiff: "github.com/shoal-kv/shoal/spool: Options.Age: removed".
+	Break = Kind{name: regexp.MustCompile(`^\S+: [^:]*?(\w+)(?:, method set of [^:]*)?: `)}
 )
 
 var flagName = regexp.MustCompile(` (--[\w.-]+)`)
@@ -86,10 +88,18 @@ under %s in CHANGELOG.md, with the step to take.`, strings.Join(lost, "\n\t"), r
 // Missing returns the promised entries that are neither in have nor listed as removed.
 func (k Kind) Missing(t testing.TB, promised, have []string) []string {
 	t.Helper()
-	there, removed := setOf(have), removedNames(t)
-	return slices.DeleteFunc(slices.Clone(promised), func(entry string) bool {
-		return there[entry] || removed[k.nameOf(entry)]
-	})
+	changelog, err := fs.ReadFile(repository(t), "CHANGELOG.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	there := setOf(have)
+	return slices.DeleteFunc(k.Unlisted(changelog, promised), func(entry string) bool { return there[entry] })
+}
+
+// Unlisted returns the entries that a changelog does not list as removed.
+func (k Kind) Unlisted(changelog []byte, entries []string) []string {
+	removed := removedNames(changelog)
+	return slices.DeleteFunc(slices.Clone(entries), func(entry string) bool { return removed[k.nameOf(entry)] })
 }
 
 // write replaces a list with the entries that the user docs show.

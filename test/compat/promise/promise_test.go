@@ -47,6 +47,26 @@ func TestOnlyTheNewestRemovalsExcuseABreak(t *testing.T) {
 	require.Equal(t, []string{promised[0], promised[2]}, Command.Missing(t, promised, nil))
 }
 
+func TestOnlyAListedBreakOfAGoPackageIsAccepted(t *testing.T) {
+	changelog := "# Changelog\n\n## 2\n\n**New**\n\n- `Open`\n\n**Removed**\n\n- `spool.Options.Age` and\n" +
+		"  `DB.GetMany`: use Scan.\n\n**Fixed**\n\n- `Put`\n\n## 1\n\n**Removed**\n\n- `Close`\n"
+	for line, accepted := range map[string]bool{
+		"example.org/spool: Options.Age: removed":                       true,
+		"example.org/db: (*DB).GetMany: changed from func() to func(T)": true,
+		"example.org/db: (*DB).GetMany, method set of *Tx: removed":     true,
+		"example.org/spool: Options.Size: changed from Age to int":      false,
+		"example.org/db: (*DB).Get: removed":                            false,
+		"example.org/db: (*Tx).Get, method set of *DB: removed":         false,
+		"example.org/db: (*DB).Scan: removed":                           false,
+		"example.org/db: Open: removed":                                 false,
+		"example.org/db: (*DB).Put: removed":                            false,
+		"example.org/db: (*DB).Close: removed":                          false,
+		"a line of another form about Age":                              false,
+	} {
+		require.Equal(t, accepted, len(Break.Unlisted([]byte(changelog), []string{line})) == 0, line)
+	}
+}
+
 func TestNamesOfEntries(t *testing.T) {
 	for _, c := range []struct {
 		kind        Kind
