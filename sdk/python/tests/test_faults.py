@@ -219,6 +219,12 @@ class Blocking(unittest.TestCase):
             with shoal.connect([URL, down], tls=EXPIRED) as db:
                 self.assertRaises(shoal.UnavailableError, db.get, "late", timeout=0.5)
 
+    def test_a_refusal_beside_a_gateway_that_hangs_is_an_outage(self) -> None:
+        with socket.create_server(("127.0.0.1", 0)) as silent, mock.patch("random.randrange", return_value=0):
+            db = shoal.connect([URL, f"https://127.0.0.1:{silent.getsockname()[1]}"], tls=EXPIRED)
+            with db:
+                self.assertRaises(shoal.UnavailableError, db.get, "late", timeout=1)
+
     def test_the_timeout_does_not_hide_a_gateways_answer(self) -> None:
         def throttle_once(_: Request) -> Answer:
             self.proxy.holds = lambda _: True

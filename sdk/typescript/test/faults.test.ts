@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { EventEmitter, getEventListeners, once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createServer, type OutgoingHttpHeaders } from "node:http";
-import type { AddressInfo } from "node:net";
+import { createServer as createSocketServer, type AddressInfo } from "node:net";
 import { buffer } from "node:stream/consumers";
 import { after, test, type TestContext } from "node:test";
 import { Pool } from "undici";
@@ -267,6 +267,16 @@ void test("a refusal beside an outage is an outage", async (t) => {
     await using db = shoal.connect([url, down], { tls: { ca, cert, key } }); // either URL may get the last attempt
     await assert.rejects(db.get("late", { timeoutMs: 500 }), shoal.UnavailableError);
   }
+});
+
+void test("a refusal beside a gateway that hangs is an outage", async (t) => {
+  const silent = createSocketServer((socket) => socket.resume().on("error", () => undefined)).listen(0, "127.0.0.1");
+  t.after(() => silent.close());
+  await once(silent, "listening");
+  t.mock.method(Math, "random", () => 0); // the first URL gets the first attempt
+  const hanging = `https://127.0.0.1:${(silent.address() as AddressInfo).port}`;
+  await using db = shoal.connect([url, hanging], { tls: { ca, cert, key } });
+  await assert.rejects(db.get("late", { timeoutMs: 1000 }), shoal.UnavailableError);
 });
 
 void test("a refused certificate is no outage", async () => {

@@ -261,7 +261,8 @@ class Gateways:
             request.in_doubt, self._has_served = earlier_doubt, True
             return result
         request.in_doubt = earlier_doubt or result.leaves_doubt()
-        if result.code or not scope.has_ended():  # a copy that the timeout has cut short explains nothing
+        # A copy that the timeout has cut short explains less than an earlier failure at its address.
+        if result.code or not scope.has_ended() or index not in request.failures:
             request.failures[index] = result
         if scope.has_ended():
             self._count_silence(index, request)
