@@ -21,13 +21,18 @@ import (
 	"github.com/shoal-kv/shoal/rpc/authority"
 )
 
-func TestTheGuardFollowsTheClasses(t *testing.T) {
+// memberSecurity is that of a process whose certificate has the name "member".
+func memberSecurity(t *testing.T) rpc.Security {
 	a, err := authority.Open(t.TempDir())
 	require.NoError(t, err)
 	files, err := a.Issue("member")
 	require.NoError(t, err)
 	security, err := rpc.NewSecurity(files, zap.NewNop())
 	require.NoError(t, err)
+	return security
+}
+
+func TestTheGuardFollowsTheClasses(t *testing.T) {
 	table := access.Table{Mode: access.Enforced, Grants: []access.Grant{
 		{Certificate: "ann", Right: access.Admin},
 		{Certificate: "ops", Right: access.Monitor},
@@ -38,7 +43,7 @@ func TestTheGuardFollowsTheClasses(t *testing.T) {
 		Classes: Classes{
 			"GET /open": Open, "GET /regions": Monitor, "GET /keyspaces/{name}": Team, "GET /log": Admin, "POST /regions": Change,
 		},
-		Security: security,
+		Security: memberSecurity(t),
 		Rules:    func(context.Context) (*access.Rules, error) { return table.Rules(nil), nil },
 		Denied:   func(_ rpc.Origin, e *access.DeniedError, _ bool) { denied = append(denied, e.May) },
 		Refuse:   func(w http.ResponseWriter, code int, _ error) { w.WriteHeader(code) },
@@ -126,13 +131,16 @@ func TestOnlyAMonitorGetsTheMetricsOfKeyspaces(t *testing.T) {
 	registry.MustRegister(prometheus.NewGauge(prometheus.GaugeOpts{Name: "up"}),
 		prometheus.NewGauge(prometheus.GaugeOpts{Name: "size", ConstLabels: prometheus.Labels{"keyspace": "bank"}}))
 	table := access.Table{Mode: access.Enforced, Grants: []access.Grant{{Certificate: "ops", Right: access.Monitor}}}
-	g := Guard{
-		Rules:  func(context.Context) (*access.Rules, error) { return table.Rules(nil), nil },
-		Denied: func(rpc.Origin, *access.DeniedError, bool) {},
-	}
-	for caller, sees := range map[string]bool{"ops": true, "shop": false} {
-		w := httptest.NewRecorder()
-		Metrics(registry).ServeHTTP(w, g.limitMetrics(httptest.NewRequest(http.MethodGet, "/metrics", nil), caller))
+	h := Guard{
+		Classes:  Classes{"GET /metrics": Open},
+		Security: memberSecurity(t),
+		Rules:    func(context.Context) (*access.Rules, error) { return table.Rules(nil), nil },
+		Denied:   func(rpc.Origin, *access.DeniedError, bool) {},
+	}.Handler(Metrics(registry))
+	for caller, sees := range map[string]bool{"member": true, "ops": true, "shop": false} {
+		r, w := httptest.NewRequest(http.MethodGet, "https://store/metrics", nil), httptest.NewRecorder()
+		r.TLS.PeerCertificates = []*x509.Certificate{{Subject: pkix.Name{CommonName: caller}}}
+		h.ServeHTTP(w, r)
 		require.Contains(t, w.Body.String(), "up 0")
 		require.Equal(t, sees, strings.Contains(w.Body.String(), "bank"), caller)
 	}

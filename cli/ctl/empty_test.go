@@ -12,12 +12,12 @@ import (
 )
 
 func TestEachCommandRefusesAnEmptyKeyspace(t *testing.T) {
-	checked := 0
+	checked, pd := 0, scheduler(t)
 	check := func(cmd *cobra.Command) {
 		if cmd.Flag("keyspace") != nil && cmd.Runnable() {
 			checked++
-			require.NoError(t, cmd.ParseFlags([]string{"--keyspace", ""}))
-			require.ErrorContains(t, cmd.RunE(cmd, nil), "--keyspace is empty", cmd.CommandPath())
+			require.NoError(t, cmd.ParseFlags([]string{"--keyspace", "", "--pd", pd, "--timeout", "1ns"}))
+			require.ErrorContains(t, cmd.RunE(cmd, []string{"a", "read", "c"}), "--keyspace is empty", cmd.CommandPath())
 		}
 	}
 	var visit func(cmd *cobra.Command)

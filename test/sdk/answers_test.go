@@ -3,6 +3,8 @@
 package sdk
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -15,13 +17,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// answerOfBegin is a gateway's answer to the get of k that begins a transaction.
+// answerOfBegin is a gateway's answer to the get of k that begins a transaction, and fits a commit of k too.
 const answerOfBegin = `{"results":[{"key":"aw==","value":"dg==","version":"1"}],"timestamp":"2"}`
 
 // serveBytes returns the URL of a server that answers with the bytes that a function returns.
 func serveBytes(t *testing.T, answer func(*http.Request) string) string {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body)
+		body, _ := io.ReadAll(r.Body)
+		r.Body = io.NopCloser(bytes.NewReader(body))
 		conn, _, err := http.NewResponseController(w).Hijack()
 		if assert.NoError(t, err) {
 			defer conn.Close()
@@ -61,12 +64,16 @@ func TestTheAnswersThatHTTPAllows(t *testing.T) {
 			url := serveBytes(t, func(r *http.Request) string {
 				assert.Equal(t, "identity", r.Header.Get("Accept-Encoding"), "without it, a proxy may compress")
 				assert.Empty(t, r.Header.Get("Shoal-Keyspace-Id"))
+				var commit struct{ Transaction string }
+				if json.NewDecoder(r.Body).Decode(&commit) == nil && commit.Transaction != "" {
+					assert.Equal(t, "txn-2", commit.Transaction)
+				}
 				return current.Load().(string)
 			})
 			run := target{urls: []string{url}, timeout: 12 * time.Second}.driver(t, language)
 			for name, answer := range answers {
 				current.Store(answer)
-				assert.Equal(t, []string{"v"}, run(update(get("k")), nil), name)
+				assert.Equal(t, []string{"v"}, run(update(get("k"), put("k", "w")), nil), name)
 			}
 		})
 	}

@@ -26,6 +26,8 @@ type Tap struct {
 	blocked string
 	// losses counts the calls of LoseAnswers by kind of ports.
 	losses map[string]int
+	// doomed is whether the next request to a store with the text loses its answer.
+	doomed atomic.Bool
 	// late has the longest delay of answers by kind of ports.
 	late map[string]time.Duration
 	// delay is the pause before each write.
@@ -110,6 +112,10 @@ func (w *Tap) LoseAnswers(ports string) {
 	w.losses[ports]++
 }
 
+// LoseAnswerToText is LoseAnswers for the connection that next carries the tap's text to a store. That
+// connection need not be open yet.
+func (w *Tap) LoseAnswerToText() { w.doomed.Store(true) }
+
 // Delay makes each link slow: a proxy pauses before it passes on what it has read, which is at most 32 KiB.
 func (w *Tap) Delay(d time.Duration) { w.delay.Store(int64(d)) }
 
@@ -168,32 +174,39 @@ func (w *Tap) pass(from net.Conn, ports, address string) {
 		delete(w.open, from)
 	}()
 	var back sync.WaitGroup
+	var doomed atomic.Bool
 	losses := w.lossesAt(ports)
 	back.Go(func() {
 		var late lateness
-		w.copy(from, to, ports, func() bool {
+		w.copy(from, to, ports, func(bool) bool {
 			late.pause(w.lateAt(ports))
-			return w.lossesAt(ports) > losses
+			return w.lossesAt(ports) > losses || doomed.Load()
 		})
 	})
-	w.copy(to, from, ports, func() bool { return false })
+	w.copy(to, from, ports, func(hasText bool) bool {
+		if hasText && ports == StorePorts && w.doomed.Swap(false) {
+			doomed.Store(true)
+		}
+		return false
+	})
 	back.Wait()
 }
 
 // copy copies data in one direction, until some data is lost. When it ends, so does the other direction. It
 // calls lost before each write.
-func (w *Tap) copy(to, from net.Conn, ports string, lost func() bool) {
+func (w *Tap) copy(to, from net.Conn, ports string, lost func(hasText bool) bool) {
 	defer to.Close()
 	defer from.Close()
 	buffer, kept := make([]byte, 32<<10+len(w.text)), 0 // the buffer keeps a possible beginning of the text
 	for {
 		n, err := from.Read(buffer[kept:])
 		time.Sleep(time.Duration(w.delay.Load()))
-		if lost() {
+		came := buffer[:kept+n]
+		hasText := bytes.Contains(came, w.text)
+		if lost(hasText) {
 			return
 		}
-		came := buffer[:kept+n]
-		w.note(ports, n, bytes.Contains(came, w.text))
+		w.note(ports, n, hasText)
 		if _, failed := to.Write(came[kept:]); failed != nil || err != nil {
 			return
 		}
