@@ -152,7 +152,7 @@ Regions are divided where the range begins and ends. "shoal ctl placement remove
 		Example: `  shoal ctl placement replicas --prefix orders/ 5
   shoal ctl placement replicas user1 user5 1
   shoal ctl placement replicas z '' 5
-  shoal ctl placement replicas '' '' 5 --keyspace DEFAULT`,
+  shoal ctl placement replicas '' '' 5 --keyspace DEFAULT --txn`,
 		Args: cobra.RangeArgs(2, 3), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			last := len(args) - 1
