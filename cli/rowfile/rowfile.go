@@ -53,7 +53,7 @@ func parseExpires(word string, allowed bool) (time.Time, error) {
 	if !allowed {
 		return time.Time{}, ErrExpires
 	}
-	at, err := time.Parse(time.RFC3339, word)
+	at, err := form.ParseRFC3339(word)
 	if err != nil || at.Unix() <= 0 {
 		return at, errors.Errorf("expires is %q; it must be a time such as 2030-01-31T14:59:00Z", form.Shorten(word))
 	}

@@ -17,6 +17,12 @@ func Time(t time.Time) string { return t.Local().Format(time.DateTime) }
 // ExactTime is like Time, with milliseconds.
 func ExactTime(t time.Time) string { return t.Local().Format(time.DateTime + ".000") }
 
+// ParseRFC3339 parses a time with a zone. Like that standard, it accepts a space in place of the T, which is
+// how many programs save a time again.
+func ParseRFC3339(text string) (time.Time, error) {
+	return time.Parse(time.RFC3339, strings.Replace(text, " ", "T", 1))
+}
+
 // ShortTime is like Time, but omits the date if that is the date of now.
 func ShortTime(t, now time.Time) string {
 	return strings.TrimPrefix(Time(t), now.Local().Format(time.DateOnly)+" ")

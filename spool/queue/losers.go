@@ -11,6 +11,7 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
@@ -24,12 +25,12 @@ type loser struct {
 
 // why describes how a row became a loser.
 type why struct {
-	ID       uint64    `json:"id"`
-	Reason   string    `json:"reason"`
-	Accepted time.Time `json:"accepted"`
+	ID       uint64 `json:"id"`
+	Reason   string `json:"reason"`
+	Accepted string `json:"accepted"`
 	// Newer is when the newer record of the key was committed.
-	Newer *time.Time `json:"newer,omitempty"`
-	Error string     `json:"error,omitempty"`
+	Newer string `json:"newer,omitempty"`
+	Error string `json:"error,omitempty"`
 }
 
 // Loser is a row that is not handed over.
@@ -49,8 +50,7 @@ func (l *Loser) line() ([]byte, error) {
 	}
 	line.Spool = why{ID: l.ID, Reason: l.Reason, Accepted: timeOf(l.Accepted), Error: l.Error}
 	if l.Newer > 0 {
-		at := timeOf(l.Newer)
-		line.Spool.Newer = &at
+		line.Spool.Newer = timeOf(l.Newer)
 	}
 	var buf bytes.Buffer
 	enc := json.NewEncoder(&buf)
@@ -78,7 +78,8 @@ func ParseLoser(text []byte) (l Loser, err error) {
 			l.Value, err = base64.StdEncoding.DecodeString(value)
 		}
 	}
-	accepted := line.Spool.Accepted.UnixMilli()
+	at, _ := form.ParseRFC3339(line.Spool.Accepted) // the zero time is refused below
+	accepted := at.UnixMilli()
 	if err != nil || len(l.Key) == 0 || len(l.Value) == 0 || accepted <= 0 || accepted >= 1<<45 {
 		return Loser{}, errors.New("it is not a line of " + LosersFile + `, which has "key", "value", "encoding" and ` +
 			`the time of acceptance in "spool"`)
@@ -93,7 +94,7 @@ func (q *Queue) HasLosers() bool {
 	return err == nil && size > 0
 }
 
-func timeOf(ts uint64) time.Time { return timestamp.Time(ts).UTC() }
+func timeOf(ts uint64) string { return timestamp.Time(ts).UTC().Format(time.RFC3339Nano) }
 
 // Lose moves rows to the file of losers. All have the same reason.
 func (q *Queue) Lose(losers []Loser) error {
