@@ -32,7 +32,8 @@ type keySet string
 const (
 	txnKeys keySet = "txn"
 	rawKeys keySet = "raw"
-	// presentKeys replaces the empty choice of a command that only reads or deletes keys.
+	// presentKeys replaces the empty choice of a command that only reads or deletes keys. As a record, it
+	// means the same as none.
 	presentKeys keySet = "present"
 	// newKeys is the record of a keyspace that was created without --txn.
 	newKeys keySet = "new"
@@ -210,21 +211,20 @@ func doubtAbout(raw, txn bool, recorded, chosen keySet) string {
 	return ""
 }
 
-// recordRawKeys makes raw keys the default of a keyspace that is about to lose them all. Otherwise the import
-// that fills it again would need --txn=false.
-func (o *options) recordRawKeys(ctx context.Context, name string) error {
+// forgetNew removes the record of a new keyspace that is about to lose all its raw keys. Otherwise the import
+// that fills it again would write transactions. To record it as raw would be a guess, and would hide the
+// transactions of a keyspace that changes its kind.
+func (o *options) forgetNew(ctx context.Context, name string) error {
 	scheduler, err := o.scheduler(ctx)
 	if err != nil {
 		return err
 	}
-	if k, err := scheduler.Keyspace(ctx, name); err != nil {
+	if k, err := scheduler.Keyspace(ctx, name); err != nil || keySet(k.Config[defaultKeys]) != newKeys {
 		return err
-	} else if recorded := keySet(k.Config[defaultKeys]); recorded.named() {
-		return nil
 	}
 	pd, err := o.api()
 	if err == nil {
-		_, err = pd.ConfigureKeyspace(ctx, name, defaultKeys, string(rawKeys))
+		_, err = pd.ConfigureKeyspace(ctx, name, defaultKeys, string(presentKeys))
 	}
 	return err
 }

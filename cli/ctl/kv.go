@@ -337,8 +337,7 @@ func (k *kv) delCommand() *cobra.Command {
 		Use:   "del KEY…",
 		Short: "Delete keys; one that is not there is no error",
 		Long: `Delete keys; one that is not there is no error. With --prefix all keys that begin with it are deleted, however
-many there are. "shoal ctl kv scan --prefix" shows them before. --all deletes all keys of a keyspace.
-If it finds raw keys without --txn=false, it records that later commands use raw keys there too.`,
+many there are. "shoal ctl kv scan --prefix" shows them before. --all deletes all keys of a keyspace.`,
 		Example: `  shoal ctl kv del hello
   shoal ctl kv del --prefix bench/
   shoal ctl kv del --all --keyspace shop # in a cluster with this keyspace
@@ -390,8 +389,8 @@ func (k *kv) deleteRange(cmd *cobra.Command, doomed keyrange.Range) error {
 	defer stop()
 	return k.withKV(ctx, func(r records) error {
 		if all := len(doomed.Start) == 0; all && !k.txn && k.choice() == presentKeys {
-			if err := k.recordRawKeys(ctx, k.keyspace); err != nil {
-				warnOf(cmd, "later commands need --txn=false, because the emptied keyspace is not recorded as raw: "+err.Error())
+			if err := k.forgetNew(ctx, k.keyspace); err != nil {
+				warnOf(cmd, "later commands without --txn=false will write transactions into the emptied keyspace: "+err.Error())
 			}
 		}
 		return errors.Annotate(undetermined(ctx, r.delRange(ctx, doomed)),

@@ -27,6 +27,7 @@ type bounded struct {
 
 	at           place
 	needless     bool // the cell is quoted, and has nothing so far that needs quotes
+	tab, lineEnd bool // the quoted cell has these
 	size, fields int  // of the current record
 	// line is the number of complete lines, and before the number of those before the current record.
 	line, before int
@@ -82,7 +83,14 @@ func (b *bounded) step(c byte) error {
 		b.at = afterQuote
 	case b.at == inQuotes:
 		b.needless = b.needless && strings.IndexByte("\t\n,;", c) < 0 // spreadsheets also quote commas
+		// Such a cell looks like several rows, of which the first begins with a quote as data.
+		if b.tab, b.lineEnd = b.tab || c == '\t', b.lineEnd || c == '\n'; b.tab && b.lineEnd && b.rareQuotes {
+			return errNeedlessQuotes
+		}
 	case c == '"' && (b.at != inText || !tabbed):
+		if b.at == atStart {
+			b.tab, b.lineEnd = false, false
+		}
 		b.at, b.needless = inQuotes, b.at == atStart && b.rareQuotes
 	case b.needless && (c == '\n' || c == b.delimiter):
 		return errNeedlessQuotes

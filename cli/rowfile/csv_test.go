@@ -104,7 +104,7 @@ func TestQuotesBetweenTabs(t *testing.T) {
 		require.Equal(t, want, rows)
 	}
 	for cell, want := range map[string]error{
-		`"hello"`: errNeedlessQuotes, `"A" side`: errOpenQuote, `"open`: errOpenQuote,
+		`"hello"`: errNeedlessQuotes, `"A" side`: errOpenQuote, "\"open\nc\t5\"": errNeedlessQuotes,
 	} {
 		for _, rest := range []string{"", "\nc\t3\n"} {
 			rows, _, err := readTable(header+"a\t1\nb\t"+cell+rest, "")
@@ -113,6 +113,8 @@ func TestQuotesBetweenTabs(t *testing.T) {
 			require.Equal(t, "a=1;", rows)
 		}
 	}
+	_, _, err := readTable(header+"a\t\"open", "")
+	require.ErrorIs(t, err, errOpenQuote)
 }
 
 // An export may have the key "key" with the value "value", so that line stays a row.

@@ -109,7 +109,8 @@ type GC struct {
 }
 
 // Replication configures the number and the places of the copies of all data. The file of the leading
-// scheduler decides each key until `shoal ctl config set` sets that key.
+// scheduler decides each key until `shoal ctl config set` sets that key. Only that command lowers
+// max-replicas.
 type Replication struct {
 	// MaxReplicas is the number of replicas of each region, as far as there are stores for them.
 	MaxReplicas int `toml:"max-replicas"`

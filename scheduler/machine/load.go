@@ -153,8 +153,9 @@ func (l *Loader) Term(at Now) (*Term, *Save) {
 		}
 		l.ids += forcedIDs
 	}
-	if err := l.settings.inherit(&l.cfg.Schedule); err != nil {
-		l.Outdated = append(l.Outdated, err)
+	inherited, unfit := l.settings.inherit(&l.cfg.Schedule)
+	if all.Ops = append(all.Ops, inherited...); unfit != nil {
+		l.Outdated = append(l.Outdated, unfit)
 	}
 	ts := &Timestamps{oracle.NewTimestamps(l.timestamps, at.Wall.UnixMilli(), l.cfg.TimestampWindow), at.Now}
 	t := &Term{

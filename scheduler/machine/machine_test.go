@@ -270,7 +270,29 @@ func TestTheFileDecidesWhatWasNotSet(t *testing.T) {
 	d[configKey] = []byte(`{"max-replicas":3}`)
 	delete(d, inheritedKey)
 	require.Equal(t, 5, lead(5).MaxReplicas, "an earlier release has saved the default")
-	require.Equal(t, 3, lead(1).MaxReplicas)
+	require.Equal(t, 5, lead(1).MaxReplicas, "the files differ")
+}
+
+func TestAnotherLeadersFileRemovesNoReplica(t *testing.T) {
+	d, _ := bootstrapped(t)
+	lead := func(replicas int, level string) (*Term, schedule.Replication) {
+		file := cfg
+		file.Replicas, file.Schedule = replicas, schedule.DefaultConfig()
+		file.Schedule.IsolationLevel = level
+		m := d.loadWith(t, file, now())
+		return m, m.Schedule.Config().Replication
+	}
+	want := schedule.Replication{MaxReplicas: 5, LocationLabels: schedule.Labels{"zone", "rack", "host"}, IsolationLevel: "zone"}
+	_, first := lead(5, "zone")
+	require.Equal(t, want, first, "release 0.7.0 needs the labels of a level")
+	m, second := lead(3, "")
+	require.Equal(t, want, second)
+
+	s, err := m.SetConfig(map[string]string{"location-labels": "zone"})
+	d.save(t, s, err)
+	_, third := lead(7, "rack")
+	require.Equal(t, schedule.Replication{MaxReplicas: 7, LocationLabels: schedule.Labels{"zone"}, IsolationLevel: "zone"}, third,
+		"only the level does not fit")
 }
 
 func TestWrongSettingsAreRefused(t *testing.T) {

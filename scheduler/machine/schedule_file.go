@@ -25,25 +25,42 @@ func fileItems(c *schedule.Config) map[string]string {
 	}
 }
 
-// inherit gives the items that no administrator has set the values of the leader's file.
-func (s *settings) inherit(file *schedule.Config) error {
+// inherit gives the items that no administrator has set the values of the leader's file, and returns the ops
+// that save them. An item that does not fit the other settings keeps its value, and is the error.
+//
+// The schedulers' files may differ, for example after one was replaced. A change of the leader must not remove
+// replicas then. So a file never lowers max-replicas, and an item that it lacks keeps its value.
+func (s *settings) inherit(file *schedule.Config) (ops []Op, err error) {
 	switch defaults := schedule.DefaultConfig(); {
-	case !s.configSaved:
+	case !s.configSaved && s.inherited == nil:
 		s.inherited = fileItems(file)
-	case s.inherited == nil: // an earlier release has saved it: a default counts as not set, unless that costs replicas
-		if s.inherited = fileItems(&defaults); file.MaxReplicas < defaults.MaxReplicas {
-			delete(s.inherited, "max-replicas")
-		}
+	case !s.configSaved:
+		s.config, _ = s.config.With(s.inherited) // an earlier leader has checked them
+	case s.inherited == nil: // an earlier release has saved it: a default counts as not set
+		s.inherited = fileItems(&defaults)
 	}
 	saved, values := fileItems(&s.config), fileItems(file)
-	maps.DeleteFunc(values, func(name, _ string) bool {
-		inherited, found := s.inherited[name]
-		return !found || inherited != saved[name]
+	maps.DeleteFunc(s.inherited, func(name, value string) bool { return value != saved[name] })
+	maps.DeleteFunc(values, func(name, value string) bool {
+		_, inherited := s.inherited[name]
+		return !inherited || value == "" || name == "max-replicas"
 	})
-	config, err := s.config.With(values)
-	if err != nil {
-		return errors.Annotate(err, "the table [replication] of the configuration file does not fit the cluster's settings")
+	if _, inherited := s.inherited["max-replicas"]; inherited {
+		s.config.MaxReplicas = max(s.config.MaxReplicas, file.MaxReplicas)
 	}
-	s.config, s.inherited = config, values
-	return nil
+	if config, unfit := s.config.With(values); unfit == nil {
+		s.config = config
+	} else {
+		err = errors.Annotate(unfit, "the labels in the table [replication] of the configuration file have no effect")
+	}
+	for name, value := range fileItems(&s.config) { // order-free: only updates
+		if _, inherited := s.inherited[name]; inherited {
+			s.inherited[name] = value
+		}
+	}
+	ops = []Op{{inheritedKey, mustJSON(s.inherited)}}
+	if s.configSaved {
+		ops = append(ops, Op{configKey, mustJSON(s.config)})
+	}
+	return ops, err
 }

@@ -246,6 +246,9 @@ func (c Config) With(values map[string]string) (Config, error) {
 	}
 	next, err := ParseConfig(b)
 	next.NoDefaultRule = c.NoDefaultRule
+	if next.IsolationLevel != "" { // release 0.7.0 cannot load a level without its labels
+		next.LocationLabels = slices.Clone((&placement.Rule{LocationLabels: next.LocationLabels}).Locations())
+	}
 	return next, err
 }
 

@@ -114,8 +114,9 @@ func (t *term) load(ctx context.Context, recovered bool, cfg machine.Config) err
 		return errors.Annotate(err, "begin the term")
 	}
 	if saved := m.Schedule.Config().MaxReplicas; saved != cfg.Replicas {
-		t.log.Info("replication.max-replicas of the configuration has no effect, because it was set for the cluster: "+
-			"change it with `shoal ctl config set max-replicas`", zap.Int("configured", cfg.Replicas), zap.Int("saved", saved))
+		t.log.Info("replication.max-replicas of the configuration has no effect, because it was set for the cluster or "+
+			"would remove replicas: change it with `shoal ctl config set max-replicas`",
+			zap.Int("configured", cfg.Replicas), zap.Int("saved", saved))
 	}
 	m.Cluster.ShareRoutes(&t.routes)
 	t.machine, t.timestamps.machine = m, m.Timestamps

@@ -152,9 +152,9 @@ func (r *Rule) Check() error {
 		return errors.Errorf("rule %s: there is only one leader, not %d", r.Name(), r.Count)
 	case len(r.EndKey) > 0 && bytes.Compare(r.StartKey, r.EndKey) >= 0:
 		return errors.Errorf("rule %s: its end_key %X is not above its start_key %X", r.Name(), r.EndKey, r.StartKey)
-	case r.IsolationLevel != "" && !slices.Contains(r.Locations(), r.IsolationLevel):
+	case r.IsolationLevel != "" && !slices.Contains(r.LocationLabels, r.IsolationLevel):
 		return errors.Errorf("rule %s: isolation_level %q is none of its location_labels %v", r.Name(), r.IsolationLevel,
-			r.Locations())
+			r.LocationLabels)
 	}
 	if err := CheckLabels(r.LocationLabels); err != nil {
 		return errors.Annotatef(err, "rule %s: location_labels", r.Name())

@@ -161,7 +161,7 @@ func TestRulesThatCannotBe(t *testing.T) {
 		"count 16 must lie between":      func(r *Rule) { r.Count = 16 },
 		"there is only one leader":       func(r *Rule) { r.Role, r.Count = Leader, 2 },
 		"is not above its start_key":     func(r *Rule) { r.StartKey, r.EndKey = []byte("m"), []byte("m") },
-		"is none of its location_labels": func(r *Rule) { r.IsolationLevel = "site" },
+		"is none of its location_labels": func(r *Rule) { r.IsolationLevel = "zone" },
 		"names no values":                func(r *Rule) { r.LabelConstraints = []Constraint{{Key: "disk", Op: NotIn}} },
 		`op "is" must be in, notIn`:      func(r *Rule) { r.LabelConstraints = []Constraint{{Key: "disk", Op: "is"}} },
 		`"zone" is named twice`:          func(r *Rule) { r.LocationLabels = []string{"zone", "zone"} },

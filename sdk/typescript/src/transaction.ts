@@ -116,7 +116,7 @@ export class Transaction extends Snapshot {
     return this.run.asyncStep(() => deleteRange(this.run, values.toDeletedRange(checkOptions(range, RANGE))));
   }
 
-  /** Adds to a decimal integer of 64 bits. An absent key counts as 0, and a TTL or lease remains. It reads nothing. */
+  /** Adds to a decimal integer of 64 bits. An absent key counts as 0, and a TTL or a lease remains. */
   add(key: Data, n: bigint | number = 1): void {
     this.#compute(key, "add", n, arguments[2]);
   }

@@ -88,7 +88,7 @@ func (p *Place) CheckKey(o Object) error {
 		return &KeyError{name + " is encrypted: name the file with its key by --crypter.key-file"}
 	case !o.Encrypted && p.Encrypts():
 		return &KeyError{name + " is not encrypted, and with --crypter.key-file only encrypted objects are accepted: " +
-			"if you trust it, leave the flag out to read it"}
+			"if you trust it, leave the flag out, and give the path of its own generation"}
 	}
 	return nil
 }

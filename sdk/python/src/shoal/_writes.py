@@ -30,7 +30,7 @@ class _Writes:
     def add(self, key: Data, n: int = 1) -> None:
         """Adds to a decimal integer of 64 bits. An absent key counts as 0, and a TTL or a lease remains.
 
-        It does not read the key.
+        It does not read a permanent key.
         """
         self._run.compute(key, "add", n)
 
