@@ -66,7 +66,7 @@ func NewLoader(cfg Config, now time.Time) *Loader {
 // Prefixes returns the prefixes of the keys that a term needs. Pass all of these keys to Take, in key order,
 // as they are after the leadership is won: later, only the term itself writes them.
 func (l *Loader) Prefixes() []string {
-	return []string{idKey, backupPrefix, "gc/", clusterKey, schedulePrefix, timestampKey}
+	return []string{idKey, backupPrefix, "gc/", clusterKey, schedulePrefix, inheritedKey, timestampKey}
 }
 
 // Take processes one durable key.
@@ -115,7 +115,7 @@ func (l *Loader) Take(key string, value []byte) (err error) {
 		if err = m.Unmarshal(value); err == nil {
 			l.takeRegion(m)
 		}
-	case strings.HasPrefix(key, schedulePrefix):
+	case strings.HasPrefix(key, schedulePrefix), key == inheritedKey:
 		err = l.settings.load(key, value)
 	case key == collectorKey, key == clientCollectsKey, key == BootstrapTimeKey:
 		err = l.collector.load(key, value)

@@ -273,6 +273,17 @@ func TestTheFileDecidesWhatWasNotSet(t *testing.T) {
 	require.Equal(t, 5, lead(1).MaxReplicas, "the files differ")
 }
 
+// Encryption begins after that save, and would find plaintext.
+func TestTheFirstSaveHasNothingToSeal(t *testing.T) {
+	_, first := NewLoader(cfg, now().Now).Term(now())
+	require.NotEmpty(t, first.Ops)
+	for _, op := range first.Ops {
+		for _, prefix := range SealedPrefixes() {
+			require.NotRegexp(t, "^"+prefix, op.Key)
+		}
+	}
+}
+
 func TestAnotherLeadersFileRemovesNoReplica(t *testing.T) {
 	d, _ := bootstrapped(t)
 	lead := func(replicas int, level string) (*Term, schedule.Replication) {

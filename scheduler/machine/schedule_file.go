@@ -14,7 +14,10 @@ import (
 // that were set would be simpler. But a leader of an earlier release gives the missing items their built-in
 // defaults, and would reduce five replicas to three. So configKey has all items, and inheritedKey lists those
 // that came from a file, with their values. An item whose saved value differs was set under such a leader.
-const inheritedKey = schedulePrefix + "inherited"
+//
+// The key is outside of SealedPrefixes, because the first term of a new cluster saves it before encryption
+// begins. The cluster would otherwise count as one whose schedulers have had plaintext.
+const inheritedKey = "replication/inherited"
 
 // fileItems returns the items that a scheduler's file can have.
 func fileItems(c *schedule.Config) map[string]string {
