@@ -126,7 +126,7 @@ func TestEmptyValuesWaitForTheUpgrade(t *testing.T) {
 		check(status == http.StatusNoContent, string(answer))
 		require.Equal(t, !accepted, strings.Contains(string(answer), `"code":"unsupported"`))
 		const load = "kv import - --format ndjson"
-		for _, line := range []string{"kv put k ", load, load + " --ingest", load + " --dry-run"} {
+		for _, line := range []string{"kv put --read-as text k ", load, load + " --ingest", load + " --dry-run"} {
 			out, err := ctl(strings.Split(line, " ")...)
 			check(err == nil, string(out))
 		}
