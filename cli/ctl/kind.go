@@ -32,8 +32,8 @@ type keySet string
 const (
 	txnKeys keySet = "txn"
 	rawKeys keySet = "raw"
-	// presentKeys replaces the empty choice of a command that only reads or deletes keys. As a record, it
-	// means the same as none.
+	// presentKeys replaces the empty choice of a command that only reads or deletes keys. A keyspace
+	// with this record is treated like a keyspace without a record.
 	presentKeys keySet = "present"
 	// newKeys is the record of a keyspace that was created without --txn.
 	newKeys keySet = "new"

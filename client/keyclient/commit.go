@@ -53,9 +53,9 @@ type committer struct {
 	began time.Duration
 	// lockReads is set if a store cannot validate, so that the keys that were read must be locked instead.
 	lockReads bool
-	// options are those of expiryOptions. keepsBindings is set if Writes ends with the bindings of computed
-	// keys, out of order. These are for the values that the client has computed, so no store may compute
-	// others.
+	// options is the result of expiryOptions. keepsBindings is set if Writes ends with the bindings of computed
+	// keys, out of order. These bindings name the values that the client has computed, so no store may compute
+	// the values again.
 	options       uint64
 	keepsBindings bool
 	// above is 0 unless the transaction has locks in other regions. Then a commit above this timestamp is also

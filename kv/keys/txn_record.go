@@ -71,7 +71,7 @@ type Lock struct {
 	Generation uint64
 	// LockedWithConflict: the lock was taken although a newer version exists.
 	LockedWithConflict bool
-	// Permanent is that of the lock's commit record.
+	// Permanent is copied to the commit record (Write.Permanent).
 	Permanent bool
 }
 

@@ -29,7 +29,7 @@ func fileItems(c *schedule.Config) map[string]string {
 }
 
 // inherit gives the items that no administrator has set the values of the leader's file, and returns the ops
-// that save them. An item that does not fit the other settings keeps its value, and is the error.
+// that save them. An item that does not fit the other settings keeps its value, and err names it.
 //
 // The schedulers' files may differ, for example after one was replaced. A change of the leader must not
 // remove replicas then. So a file never lowers max-replicas, and an item that it lacks keeps its value.
