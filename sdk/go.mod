@@ -1,4 +1,4 @@
 // This directory has no Go code of its own. The file keeps ./... out of node_modules, which has some.
 module github.com/shoal-kv/shoal/sdk
 
-go 1.26.0
+go 1.27.0

@@ -35,7 +35,7 @@ func TestInstallFromGit(t *testing.T) {
 	require.Regexp(t, `Build Time: +\d{4}-`, string(out))
 
 	user := t.TempDir()
-	require.NoError(t, os.WriteFile(filepath.Join(user, "go.mod"), []byte("module example.com/user\n\ngo 1.26.0\n"),
+	require.NoError(t, os.WriteFile(filepath.Join(user, "go.mod"), []byte("module example.com/user\n\ngo 1.27.0\n"),
 		0o644))
 	require.NoError(t, os.WriteFile(filepath.Join(user, "user_test.go"), []byte(`package user
 

@@ -2,7 +2,7 @@
 // that needs never meets what Shoal needs.
 module example.com/shoal-monitoring
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/prometheus/common v0.69.0

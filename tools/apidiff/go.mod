@@ -1,6 +1,6 @@
 module github.com/shoal-kv/shoal/tools/apidiff
 
-go 1.26.0
+go 1.27.0
 
 tool golang.org/x/exp/cmd/apidiff
 

@@ -1,6 +1,6 @@
 module github.com/shoal-kv/shoal/tools/licenses
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/google/go-licenses/v2
 

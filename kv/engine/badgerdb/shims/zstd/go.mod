@@ -1,5 +1,5 @@
 module github.com/DataDog/zstd
 
-go 1.26.0
+go 1.27.0
 
 require github.com/klauspost/compress v1.18.7
