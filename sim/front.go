@@ -4,36 +4,32 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"github.com/pingcap/errors"
-	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/request/lockwait"
-	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/kv/storage/raftkv"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/keyspace"
-	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/sim/world"
 )
 
-// front serves client requests on a store. It performs the steps of the product's executor with the product's
-// storage, in events instead of goroutines.
+// front serves client requests on a store. It has the product's executor and storage, and front_run.go
+// has the shell of the product's driver.
 type front struct {
 	s        *store
 	storage  *raftkv.Storage
 	rules    request.Rules
 	gate     commands.Gate
 	executor *request.Executor
-	slicer   *request.Turns
+	slicer   *request.TimeSlices
 	detector lockwait.Detector
 	clock    request.SchedulerClock
 	rng      *rand.Rand
@@ -73,7 +69,7 @@ func newFront(s *store) *front {
 			Keyspaces: func() bool { return s.c.cfg.Keyspaces },
 		},
 		executor: request.NewExecutor(64, 64),
-		slicer:   request.NewTurns(1),
+		slicer:   request.NewTimeSlices(1),
 		rng:      s.c.w.Rand(fmt.Sprint("front/", s.id, "/", s.c.w.Now())),
 		named:    make(map[meeting]bool),
 		rights:   make(map[uint32]*access.Rights),
@@ -93,7 +89,7 @@ func newFront(s *store) *front {
 		f.rules.Keyspaces = f.kind.Rejects
 	}
 	f.storage.ForgetTables(forgottenAfter)
-	now := func() time.Duration { return time.Duration(s.p.Monotonic()) }
+	now := f.now
 	f.gate = commands.Gate{
 		Limits: &f.rules.Limits, Data: f.serves, Keyspaces: f.rules.Keyspaces, Restrictions: &commands.Restrictions{Now: now},
 	}
@@ -127,11 +123,12 @@ func (f *front) detect(e lockwait.Edge, begins bool) {
 
 // served is a request that is being served.
 type served struct {
-	group  *request.Group
 	size   int
 	answer func(resp any)
-	// over is set once the executor has ended the request, and answered once the answer is sent.
-	over, answered bool
+	// woken is the step of a wake that the run has not received yet. waiter is set while the run waits for one.
+	woken    *request.Step
+	waiter   func()
+	answered bool
 	// waited is set once the request has waited for a lock.
 	waited bool
 }
@@ -201,16 +198,13 @@ func (f *front) serve(t *request.Task, size int, answer func(resp any)) {
 	t.Owner = owner
 	f.unanswered++
 	t.Wake = func(step request.Step) {
-		owner.over = owner.over || step == request.Answer // a time limit that ends at the same time has no effect
-		f.s.p.Soon(0, func() {
-			// In kv/server, the next request that uses the same memory would get this step.
-			if owner.answered && step == request.Answer {
-				f.s.c.violate("store %d wakes a request that it has answered already", f.s.id)
-			}
-			f.part(owner.group.Continue(step))
-			f.carryOut(owner.group)
-			f.s.pump()
-		})
+		// In kv/server, the next wait, or the next request that uses the same memory, would get this step.
+		if owner.answered || owner.woken != nil {
+			f.s.c.violate("store %d wakes a request that does not wait", f.s.id)
+		}
+		if owner.woken = &step; owner.waiter != nil {
+			owner.waiter()
+		}
 	}
 	f.message = append(f.message, t)
 	switch {
@@ -221,206 +215,19 @@ func (f *front) serve(t *request.Task, size int, answer func(resp any)) {
 	}
 }
 
-// issue starts the requests of the message. As in kv/server, groups that can be read at once share a snapshot
-// of the engine.
+// issue starts the requests of the message.
 func (f *front) issue() {
-	var groups request.Groups
+	var sets request.TaskSets
 	for _, t := range f.message {
-		groups.Add(t, t.Owner.(*served).size)
+		sets.Add(t, t.Owner.(*served).size)
 	}
 	f.message = nil
-	var readers []*request.Group
-	var targets []storage.Target
-	for _, g := range groups.All {
-		f.limit(g)
-		if g.Tasks[0].ForLeader() != nil {
-			f.announce(g.Tasks[0], func() { f.start(g); f.carryOut(g); f.s.pump() })
-			continue
-		}
-		f.start(g)
-		if g.Step() == request.Read && !needsSlices(g) && f.s.c.answers.delay(diskReads) == 0 {
-			readers, targets = append(readers, g), append(targets, g.Target)
-		} else {
-			f.carryOut(g)
-		}
+	var runs []*request.Run
+	for _, set := range sets.All {
+		runs = append(runs, f.newRun(set))
 	}
-	snaps, end := f.storage.ReadNow(targets)
-	for i, g := range readers {
-		if snaps[i] != nil {
-			f.execute(g, snaps[i], nil)
-		} else {
-			f.carryOut(g)
-		}
-	}
-	end()
+	request.Issue(f, runs)
 	f.s.pump()
-}
-
-// limit ends each request of a group that has no answer at the group's time limit.
-func (f *front) limit(g *request.Group) {
-	for _, t := range g.Tasks {
-		owner := t.Owner.(*served)
-		if t.MaxDuration != g.MaxDuration {
-			f.s.c.violate("store %d gives a request up after %s instead of %s", f.s.id, g.MaxDuration, t.MaxDuration)
-		}
-		if owner.group = g; g.MaxDuration > 0 {
-			f.s.p.After(g.MaxDuration, func() {
-				if !owner.over {
-					f.part(request.Parted{Answered: f.executor.GiveUpGroup(owner.group, context.DeadlineExceeded)})
-				}
-			})
-		}
-	}
-}
-
-// start begins the requests of a group, unless their time limit has ended.
-func (f *front) start(g *request.Group) {
-	if first := g.Tasks[0]; !first.Owner.(*served).over {
-		g.Target = first.Target // the leader's answer decides which replicas may serve the task
-		f.part(f.executor.StartGroup(g))
-	}
-}
-
-// announce informs the region's leader about a read that this store serves as a follower. Then it calls next.
-func (f *front) announce(t *request.Task, next func()) {
-	v := f.s.st.View(t.Target.RegionID)
-	if v == nil || v.Leader == nil || v.IsLeader {
-		next()
-		return
-	}
-	leader := f.s.c.storeWith(v.Leader.StoreId)
-	if leader == nil {
-		next()
-		return
-	}
-	ask := t.ForLeader()
-	ask.Context.Peer = v.Leader
-	f.s.c.call(f.s.p, leader.p, time.Second, func(answer func(any)) { leader.front.handle(ask, answer) }, func(resp any) {
-		scan, _ := resp.(*kvrpcpb.ScanResponse)
-		t.Announced(scan)
-		next()
-	})
-}
-
-// part sends the answers that are ready after an event, and continues the tasks that have left their group.
-func (f *front) part(p request.Parted) {
-	for _, t := range p.Answered {
-		owner := t.Owner.(*served)
-		owner.over, owner.answered = true, true
-		f.unanswered--
-		f.checkLockAnswer(t)
-		f.checkForced(t.Result.Response)
-		if t.Undetermined && f.s.c.cfg.Txn && t.Client.Mode != keyspace.Raw {
-			owner.answer(nil) // like a broken connection, as in kv/server
-		} else {
-			owner.answer(t.Result.Response)
-		}
-	}
-	for _, g := range p.Alone {
-		g.Tasks[0].Owner.(*served).group = g
-		if g.Step() == request.Write { // the storage's callback must not call the storage
-			f.s.p.Soon(0, func() { f.write(g); f.s.pump() })
-		} else {
-			f.carryOut(g)
-		}
-	}
-}
-
-// carryOut performs a group's step, and the following ones.
-func (f *front) carryOut(g *request.Group) {
-	switch g.Step() {
-	case request.Wait:
-		f.checkWait(g.Tasks[0])
-	case request.Read:
-		f.storage.Read(context.Background(), g.Target, func(snap storage.Snapshot, err error) { f.read(g, snap, err) })
-	case request.Write:
-		f.write(g)
-	}
-}
-
-// needsSlices reports whether a group's read may take long, and holds no latches. Unlike Group.TakesTurns, it
-// includes small batch gets, because all simulated reads are small.
-func needsSlices(g *request.Group) bool { return g.TakesLong() && !g.Latched() }
-
-// work is how long a long read works before its only checkpoint. It is longer than the time that needs no
-// place.
-const work = 2 * time.Millisecond
-
-// readInSlices is read for a group that shares time slices with others. The reads of one region have one
-// owner.
-func (f *front) readInSlices(g *request.Group, snap storage.Snapshot) {
-	now := func() time.Duration { return time.Duration(f.s.p.Monotonic()) }
-	long := &request.LongRead{}
-	end := func() {
-		f.slicer.End(long, now())
-		f.execute(g, snap, nil)
-		f.s.pump()
-	}
-	long.Wake = func() { f.s.p.Soon(0, end) }
-	f.slicer.Begin(long, fmt.Sprint(g.Target.RegionID), now())
-	f.s.p.After(work, func() {
-		if f.slicer.Check(long, now()) == request.Continue {
-			end()
-		}
-	})
-}
-
-// read executes a group's commands on a snapshot, and performs the following steps.
-func (f *front) read(g *request.Group, snap storage.Snapshot, err error) {
-	if err == nil && needsSlices(g) {
-		f.readInSlices(g, snap)
-		return
-	}
-	f.after(f.s.c.answers.delay(diskReads), func() { f.execute(g, snap, err) })
-}
-
-func (f *front) execute(g *request.Group, snap storage.Snapshot, err error) {
-	for all := false; !all; {
-		all = g.Execute(context.Background(), snap, err, f.s.p.Wall())
-		f.part(f.executor.GroupExecuted(g))
-	}
-	if g.Step() != request.Write {
-		f.carryOut(g)
-		return
-	}
-	// The storage's callback must not call the storage. Also, a real thread may be descheduled between the two
-	// steps.
-	f.between(func() { f.write(g); f.s.pump() })
-}
-
-// write submits a group's writes.
-func (f *front) write(g *request.Group) {
-	rest := g.Cut(int(f.s.c.cfg.Machine.Raft.MaxEntry))
-	writes, term := g.Writes()
-	ended := false
-	written := func(err error) {
-		if ended {
-			f.s.c.violate("store %d ends a write twice (S12)", f.s.id)
-		}
-		ended = true
-		f.after(f.s.c.answers.delay(writeOutcomes), func() {
-			f.part(f.executor.GroupWritten(g, err))
-			f.carryOut(g)
-		})
-	}
-	isBatch := len(g.Writers()) > len(g.Tasks)
-	if isBatch {
-		f.s.c.result.Counts.Batches++
-	}
-	switch {
-	case slices.ContainsFunc(g.Writers(), f.reservedMeanwhile):
-		written(&region.ServerIsBusyError{Reason: "the keys are reserved for keyspaces now"})
-	case isBatch && world.Chance(f.rng, rejectedBatches):
-		written(&region.ServerIsBusyError{Reason: "the simulator rejects this batch"})
-	default:
-		f.storage.Write(context.Background(), g.Target, term, writes, written)
-	}
-	if rest != nil {
-		for _, t := range rest.Tasks {
-			t.Owner.(*served).group = rest
-		}
-		f.write(rest)
-	}
 }
 
 // reservedMeanwhile reports whether a task has keys that the store has begun to reject since its admission.

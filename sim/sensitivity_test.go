@@ -26,7 +26,7 @@ type bug struct {
 
 func everyBug() []bug {
 	return slices.Concat(bugs, leaseBugs, regionBugs, pitfallBugs, schedulerBugs, hangBugs, memoryBugs, lazyApplyBugs,
-		txnBugs, hotKeyBugs, carelessBugs, closedBugs, groupBugs, diskBugs, feedBugs, keyspaceBugs, kindBugs,
+		txnBugs, hotKeyBugs, carelessBugs, closedBugs, taskSetBugs, diskBugs, feedBugs, keyspaceBugs, kindBugs,
 		libraryBugs, ownBugs)
 }
 

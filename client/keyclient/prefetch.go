@@ -11,7 +11,7 @@ import (
 
 // A long scan requests its next pages while its caller uses the present one. It requests several at once, for
 // consecutive ranges whose boundaries it guesses (stride.go). A store reads these pages in parallel only on
-// the cores that its other requests do not need (request.Turns).
+// the cores that its other requests do not need (request.TimeSlices).
 
 const (
 	// A caller that reads a page of prefetchRows rows or more probably wants the next page too.

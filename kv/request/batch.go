@@ -25,7 +25,7 @@ import (
 // Entries of one key never overlap in time, because the leader's memory relies on the latches.
 //
 // T32: a member's result depends on the writes before it, so it counts only if the whole entry is applied.
-// After a rejection each member is executed again. To propose its writes separately, as a Group does, would
+// After a rejection each member is executed again. To propose its writes separately, as a TaskSet does, would
 // commit a sum that includes a rejected addition. A member that writes nothing, because it has found a
 // conflict or an error, is executed again too, and then fails as it does without batches. Members write no
 // locks, so a member that has found one keeps that result.
@@ -285,11 +285,11 @@ func (x *Executor) meetLock(t *Task, result Result) {
 	}
 }
 
-// Writers returns the tasks whose writes the group proposes: its own, or the members of its task's batch.
-func (g *Group) Writers() []*Task {
-	b := g.Tasks[0].batch
+// Writers returns the tasks whose writes the task set proposes: its own, or the members of its task's batch.
+func (set *TaskSet) Writers() []*Task {
+	b := set.Tasks[0].batch
 	if b == nil {
-		return g.Tasks
+		return set.Tasks
 	}
 	tasks := make([]*Task, len(b.members))
 	for i := range b.members {
@@ -298,9 +298,9 @@ func (g *Group) Writers() []*Task {
 	return tasks
 }
 
-// EachTransaction calls do with the keys of each transaction that begins to write in the group's proposal.
-func (g *Group) EachTransaction(do func(keys [][]byte)) {
-	if b := g.Tasks[0].batch; b != nil {
+// EachTransaction calls do with the keys of each transaction that begins to write in the task set's proposal.
+func (set *TaskSet) EachTransaction(do func(keys [][]byte)) {
+	if b := set.Tasks[0].batch; b != nil {
 		for i := range b.members {
 			if m := &b.members[i]; m.response != nil {
 				do(m.needs.Keys)
@@ -308,7 +308,7 @@ func (g *Group) EachTransaction(do func(keys [][]byte)) {
 		}
 		return
 	}
-	for _, t := range g.Tasks {
+	for _, t := range set.Tasks {
 		if t.Uses.Prewrite.StartTS != 0 {
 			do(t.Uses.Keys)
 		}

@@ -20,7 +20,7 @@ const FewKeys = 16
 
 // Checkpoint is called by a command that may take long after each DeadlineStride keys, and after each of its
 // ranges. It returns an error if the command must end. The shell may pass a context that waits here until the
-// command gets a time slice (Turns).
+// command gets a time slice (TimeSlices).
 func Checkpoint(ctx context.Context) error {
 	if shared, ok := ctx.(interface{ Checkpoint() error }); ok {
 		return shared.Checkpoint()

@@ -6,9 +6,9 @@ import (
 	"github.com/shoal-kv/shoal/kv/storage"
 )
 
-// sharedSnapshot is the snapshot for the commands of a Group, which run one after the other. They also share
-// the iterator over all commit records, because opening one costs as much as a search. No command may be
-// answered before end: a failed iterator looks like an exhausted one.
+// sharedSnapshot is the snapshot for the commands of a TaskSet, which run one after the other. They also
+// share the iterator over all commit records, because opening one costs as much as a search. No command may
+// be answered before end: a failed iterator looks like an exhausted one.
 type sharedSnapshot struct {
 	storage.Snapshot
 	records sharedIterator
@@ -38,7 +38,7 @@ func (s *sharedSnapshot) CountRead(key []byte, size int) { storage.CountRead(s.S
 // NewestChanges implements newest.Snapshot.
 func (s *sharedSnapshot) NewestChanges() newest.View { return newest.Of(s.Snapshot) }
 
-// Close does nothing: the group closes the snapshot.
+// Close does nothing: the task set closes the snapshot.
 func (s *sharedSnapshot) Close() error { return nil }
 
 // end closes the iterator. After an error, none of the results that were read is valid.

@@ -52,7 +52,7 @@ type Task struct {
 
 	plan
 	// step is the task's state, which other tasks' events change. next is the step that the executor has last
-	// returned for it within a group.
+	// returned for it within a task set.
 	step, next Step
 	// latches is nil unless the task holds latches, or waits for them.
 	latches *latch.Set
@@ -194,7 +194,7 @@ func (t *Task) Blind() bool { return !t.needs.Snapshot && !t.Latched() }
 // FindsLocks reports whether the task searches for all locks of its region, which may take long.
 func (t *Task) FindsLocks() bool { return t.index.findsLocks }
 
-// takesLong reports whether the task must not delay a group, even if its first command is short.
+// takesLong reports whether the task must not delay a task set, even if its first command is short.
 func (t *Task) takesLong() bool { return t.index.findsLocks || t.continued }
 
 // Execute carries out the command on a snapshot that was taken after the step Read, and closes the snapshot.

@@ -40,13 +40,13 @@ type callerBatches struct {
 	readers []*callerBatch
 	targets []storage.Target
 	results []pointResult
-	// groups are the message's tasks of the executor.
-	groups request.Groups
-	used   []*callerBatch
+	// sets are the message's tasks of the executor.
+	sets request.TaskSets
+	used []*callerBatch
 	// large is set if the message could have more than rpc.MaxFields. Then fields counts those that are decoded.
 	large  bool
 	fields int
-	// usage is what the message has used so far, without the reads of its groups.
+	// usage is what the message has used so far, without the reads of its task sets.
 	usage byKind[messageUsage]
 }
 
@@ -160,7 +160,7 @@ func (l *callerBatches) startOver() {
 	clear(l.writes)
 	clear(l.points)
 	clear(l.targets)
-	l.groups, l.usage = request.Groups{}, byKind[messageUsage]{}
+	l.sets, l.usage = request.TaskSets{}, byKind[messageUsage]{}
 	l.used, l.writes = l.used[:0], l.writes[:0]
 	l.points, l.readers, l.targets = l.points[:0], l.readers[:0], l.targets[:0]
 }
@@ -169,7 +169,6 @@ func (l *callerBatches) startOver() {
 // other goroutines can work on them while this one serves the reads. An error ends the stream.
 func (st *stream) handle(msg *batchRequest) error {
 	now := time.Now()
-	received := st.arrivals.Latest(now)
 	defer msg.free()
 	st.callers.startOver()
 	st.callers.message = msg.pooled
@@ -185,24 +184,24 @@ func (st *stream) handle(msg *batchRequest) error {
 		}
 		st.callers.count(c.method, len(c.key)+len(c.value))
 		st.callers.usage.of(c.method).noteKey(c.key, batch.rules.Layout)
-		if err := st.gather(batch, c, id, received); err != nil {
+		if err := st.gather(batch, c, id, now); err != nil {
 			st.refuse(c, id, batch.failure(err))
 		}
 	}
 	st.issueWrites()
-	if err := st.issueReads(received, now); err != nil {
+	if err := st.issueReads(now); err != nil {
 		return err
 	}
 	for i := range msg.commands {
 		if c := &msg.commands[i]; c.method == otherMethod {
-			if err := st.other(c, msg.ids[i], received); err != nil {
+			if err := st.other(c, msg.ids[i], now); err != nil {
 				return err
 			}
 		}
 	}
 	st.callers.usage.reads.addTo(st.meters.reads, now)
 	st.callers.usage.writes.addTo(st.meters.writes, now)
-	st.issueGroups(received, now, msg.isWave)
+	st.issueSets(now)
 	return nil
 }
 

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -13,15 +12,15 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/shoal-kv/shoal/kv/request"
-	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/proto/atomicpb"
 	"github.com/shoal-kv/shoal/proto/fields"
 	"github.com/shoal-kv/shoal/proto/usage"
 )
 
 // This file handles the commands other than raw point reads and writes. Larger blind writes are submitted
-// like point writes, but each in its own call. All others go through the executor, in groups
-// (request.Groups). The receiver performs short ones; each that may take long or wait has its own goroutine.
+// like point writes, but each in its own call. All others go through the executor, in task sets
+// (batch_message.go). The receiver performs short ones; each that may take long or wait has its own
+// goroutine.
 
 // maxLongReads limits the number of long reads that one stream performs at the same time. The same limit
 // applies separately to point reads that have their own goroutine.
@@ -58,7 +57,7 @@ func (r *received) recycle() {
 	}
 }
 
-// other adds a command that is not decoded yet to the message's groups. An error ends the stream.
+// other adds a command that is not decoded yet to the message's task sets. An error ends the stream.
 func (st *stream) other(c *frame, id uint64, received time.Time) error {
 	var of method
 	var body []byte
@@ -99,7 +98,7 @@ func (st *stream) other(c *frame, id uint64, received time.Time) error {
 			st.answer([]*request.Task{&r.task})
 		})
 	default:
-		st.callers.groups.Add(&r.task, r.size)
+		st.callers.sets.Add(&r.task, r.size)
 	}
 	return nil
 }
@@ -124,73 +123,6 @@ func (st *stream) blind(r *received) {
 	w.batch = append(w.batch, t.Result.Writes...)
 	w.add(r.id, r.of, r.size)
 	w.issue()
-}
-
-// issueGroups performs the message's groups. It begins with the groups that write, because the others may
-// have to wait until the client reads their answers.
-func (st *stream) issueGroups(received, began time.Time, isWave bool) {
-	groups := st.callers.groups.All
-	if len(groups) == 0 {
-		return
-	}
-	slices.SortStableFunc(groups, func(a, b *request.Group) int {
-		if a.Latched() == b.Latched() {
-			return 0
-		} else if a.Latched() {
-			return -1
-		}
-		return 1
-	})
-	runs, targets := make([]*groupRun, 0, len(groups)), make([]storage.Target, 0, len(groups))
-	var scans []*groupRun
-	for _, g := range groups {
-		r := &groupRun{
-			Group: g, server: st.server, client: st, meters: st.meters, ctx: st.ctx, began: began,
-			spent: spent{until: received},
-		}
-		if g.ShortScans() {
-			scans = append(scans, r)
-			continue
-		}
-		if g.TakesLong() {
-			r.move()
-			st.spawn(r.perform)
-			continue
-		}
-		r.start()
-		if r.Step() != request.Read || r.TakesLong() {
-			r.advance(nil)
-			continue
-		}
-		runs, targets = append(runs, r), append(targets, r.Target)
-	}
-	st.issueScans(scans)
-	snaps, end := st.server.readNow(targets) // after the check for writes in progress (T7)
-	defer end()
-	if writer, ok := st.server.storage.(storage.ManyWriter); ok && isWave {
-		n := advanceWriters(writer, runs, snaps)
-		runs, snaps = runs[n:], snaps[n:]
-	}
-	for i, r := range runs {
-		r.advance(snaps[i])
-	}
-}
-
-// advanceWriters advances the groups at the front of runs that hold latches, and returns their number. It
-// executes all of them before it submits the first write, so that the writes of a wave share a sync.
-func advanceWriters(writer storage.ManyWriter, runs []*groupRun, snaps []storage.Snapshot) (n int) {
-	ready := make([]*groupRun, 0, len(runs))
-	for ; n < len(runs) && runs[n].Latched(); n++ {
-		if runs[n].advanceToWrite(snaps[n]) {
-			ready = append(ready, runs[n])
-		}
-	}
-	writer.WriteTogether(func() {
-		for _, r := range ready {
-			r.write()
-		}
-	})
-	return n
 }
 
 // answer implements client.

@@ -60,12 +60,12 @@ func (st *stream) gatherRead(batch *callerBatch, c *frame, id uint64, reads *com
 
 // issueReads starts the reads of a message. began is the time at which its handling began. An error ends
 // the stream.
-func (st *stream) issueReads(received, began time.Time) error {
+func (st *stream) issueReads(received time.Time) error {
 	l := &st.callers
 	if len(l.points) == 0 {
 		return nil
 	}
-	if err := st.readNow(received, began); err != nil {
+	if err := st.readNow(received); err != nil {
 		return err
 	}
 	var calls []*readCall
@@ -105,7 +105,7 @@ func (s *Server) readNow(at []storage.Target) (snaps []storage.Snapshot, end fun
 const valueRoom = 128 << 10
 
 // readNow performs the reads of the regions that can be read at once. An error ends the stream.
-func (st *stream) readNow(received, began time.Time) error {
+func (st *stream) readNow(received time.Time) error {
 	l, s := &st.callers, st.server
 	snaps, end := s.readNow(l.targets)
 	defer end()
@@ -145,7 +145,7 @@ func (st *stream) readNow(received, began time.Time) error {
 		st.answerReads(&l.results)
 		took := time.Since(received)
 		s.metrics.done(rawGet, done, took, request.Failure{})
-		l.usage.reads.ReadTime += took - began.Sub(received) - blocked
+		l.usage.reads.ReadTime += took - blocked
 	}
 	return nil
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/request"
 )
 
-// spent is where the time of a request has gone. The requests of a group have spent it together.
+// spent is where the time of a request has gone. The requests of a task set have spent it together.
 type spent struct {
 	// until is the time up to which the parts account for the request's time.
 	until time.Time

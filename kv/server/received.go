@@ -114,10 +114,7 @@ func (c *singleCall) room(context.Context, bool) (leave func(), err error) { ret
 func (s *Server) perform(ctx context.Context, r *received) request.Response {
 	r.from = ctx
 	c := &singleCall{over: make(chan struct{}), next: make(chan func(), 1)}
-	run := &groupRun{
-		Group: request.Alone(&r.task), server: s, client: c, ctx: ctx, began: r.began, spent: spent{until: r.began},
-	}
-	run.perform()
+	s.newRun(ctx, request.Alone(&r.task), c, r.began).Begin()
 	for {
 		select {
 		case <-c.over:

@@ -107,21 +107,16 @@ func prewriteIn(regionID uint64, key string) *streamRequest {
 }
 
 // The get comes after the writes, because its answer may have to wait for the client.
-func TestOnlyAWaveSubmitsItsWritesTogether(t *testing.T) {
+func TestTheWritesOfAMessageAreSubmittedTogether(t *testing.T) {
 	msg := encodeBatch(t, kvGetCmd(&kvrpcpb.Context{RegionId: 1}, "c", 5), prewriteIn(1, "a"), prewriteIn(2, "b"))
-	for want, msg := range map[string]encodedBatch{
-		"read read ( write write ) read": msg.asWave(),
-		"read write read write read":     msg,
-	} {
-		c, calls := startTraced(t)
-		require.NoError(t, c.stream.SendMsg(msg))
-		c.receive(3)
-		var got []string
-		for len(calls) > 0 {
-			got = append(got, <-calls)
-		}
-		require.Equal(t, strings.Fields(want), got)
+	c, calls := startTraced(t)
+	require.NoError(t, c.stream.SendMsg(msg))
+	c.receive(3)
+	var got []string
+	for len(calls) > 0 {
+		got = append(got, <-calls)
 	}
+	require.Equal(t, strings.Fields("read read ( write write ) read"), got)
 }
 
 func TestEachRegionOfAWaveHasItsOwnOutcome(t *testing.T) {

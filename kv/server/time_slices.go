@@ -16,10 +16,10 @@ import (
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
-// timeSlices makes request.Turns safe for concurrent use, and passes on how busy the processors are.
+// timeSlices makes request.TimeSlices safe for concurrent use, and passes on how busy the processors are.
 type timeSlices struct {
 	mu      sync.Mutex
-	machine *request.Turns
+	machine *request.TimeSlices
 	now     func() time.Duration
 	// watching is set while a timer calls watch. points is the number of point requests at its last call.
 	watching  bool
@@ -36,7 +36,7 @@ const watchEvery = 100 * time.Millisecond
 func newTimeSlices(answered func() uint64) *timeSlices {
 	began := time.Now()
 	now := func() time.Duration { return time.Since(began) }
-	return &timeSlices{machine: request.NewTurns(runtime.GOMAXPROCS(0)), now: now, answered: answered}
+	return &timeSlices{machine: request.NewTimeSlices(runtime.GOMAXPROCS(0)), now: now, answered: answered}
 }
 
 // longRead is the context of a read that may take long. It waits at checkpoints until it has a time slice.
@@ -93,7 +93,7 @@ func (r *longRead) Checkpoint() error {
 	switch next {
 	case request.RefuseRead:
 		return errLongReads
-	case request.WaitTurn:
+	case request.WaitForSlice:
 		s.waits.Add(1)
 		began := time.Now()
 		select {
@@ -192,11 +192,11 @@ func (s *timeSlices) Collect(ch chan<- prometheus.Metric) {
 	s.mu.Lock()
 	running, waiting, places := s.machine.Running(), s.machine.Waiting(), s.machine.Places()
 	s.mu.Unlock()
-	for _, g := range []struct {
+	for _, set := range []struct {
 		state string
 		n     int
 	}{{"running", running}, {"waiting", waiting}, {"allowed", places}} {
-		ch <- prometheus.MustNewConstMetric(longReadsDesc, prometheus.GaugeValue, float64(g.n), g.state)
+		ch <- prometheus.MustNewConstMetric(longReadsDesc, prometheus.GaugeValue, float64(set.n), set.state)
 	}
 	ch <- prometheus.MustNewConstMetric(longWaitsDesc, prometheus.CounterValue, float64(s.waits.Load()))
 	ch <- prometheus.MustNewConstMetric(longPausesDesc, prometheus.CounterValue, float64(s.pauses.Load()))

@@ -112,37 +112,6 @@ func TestShortScansShareATurn(t *testing.T) {
 	require.Zero(t, srv.timeSlices.machine.Running())
 }
 
-// A short scan pauses for a write in progress, but only while the store is short of CPU.
-func TestShortScansGiveWayToWrites(t *testing.T) {
-	for _, short := range []bool{false, true} {
-		under, held := newStandalone(t, memdb.New()), make(chan func(), 1)
-		s := &hooked{Storage: under}
-		s.write = func(ctx context.Context, at storage.Target, batch []storage.Modify, done func(error)) {
-			held <- func() { under.Write(ctx, at, 0, batch, done) }
-		}
-		srv := NewServer(s, Dependencies{})
-		srv.SetShortOfCPU(short)
-		c, v2 := newBatchClient(t, serve(t, NewGRPC(srv, GRPCConfig{}))), &kvrpcpb.Context{ApiVersion: keyspace.V2}
-		prewrite := prewriteCmd(txnPrefix+"{", 5) // beyond the scan's range
-		prewrite.GetPrewrite().Context = v2
-		c.send(100, prewrite)
-		write := <-held
-
-		var clock atomic.Int64
-		srv.timeSlices.now = func() time.Duration { return time.Duration(clock.Load()) }
-		earlier := srv.timeSlices.begin(t.Context(), "keyspace 0")
-		earlier.giveWay(1)
-		clock.Store(int64(2 * time.Millisecond))
-		require.NoError(t, earlier.Checkpoint())
-		clock.Store(int64(4 * time.Millisecond))
-		earlier.End()
-		c.ask(kvScanCmd(v2, txnPrefix, 10))
-		require.Equal(t, short, srv.timeSlices.pauses.Load() == 1)
-		write()
-		c.receive(1)
-	}
-}
-
 // Point requests pass the scans that wait in their stream, also if they must wait for their snapshot.
 func TestPointRequestsPassWaitingScans(t *testing.T) {
 	under := newStandalone(t, memdb.New())

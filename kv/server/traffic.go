@@ -7,9 +7,9 @@ type sampledStorage interface {
 	Traffic() *traffic.Recorder
 }
 
-// sampleCommits records which keys the group's transactions use together. The storage samples all other
-// traffic, but it sees only the common batch of the group.
-func (r *groupRun) sampleCommits() {
+// sampleCommits records which keys the task set's transactions use together. The storage samples all other
+// traffic, but it sees only the common batch of the task set.
+func (r *taskRun) sampleCommits() {
 	sampled, ok := r.server.storage.(sampledStorage)
 	if !ok {
 		return

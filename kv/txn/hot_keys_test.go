@@ -172,18 +172,18 @@ func TestAForcedLockFetchesATimestamp(t *testing.T) {
 	require.EqualValues(t, 11, s.write(task).(*kvrpcpb.PessimisticLockResponse).Results[0].LockedWithConflictTs)
 }
 
-// Batch gets of few keys share a group. One with large values leaves it, and is still answered completely.
-func TestLargeValuesLeaveTheGroup(t *testing.T) {
+// Batch gets of few keys share a task set. One with large values leaves it, and is still answered completely.
+func TestLargeValuesLeaveTheTaskSet(t *testing.T) {
 	d := newKVData(t)
 	large := strings.Repeat("v", maxShortAnswer+1)
 	d.given(write(1, 2, "c", large), write(3, 4, "d", "v"))
 	x := searched(d)
-	groups := d.message(
+	sets := d.message(
 		&kvrpcpb.BatchGetRequest{Keys: [][]byte{b("c"), b("d")}, Version: 9},
 		&kvrpcpb.BatchGetRequest{Keys: [][]byte{b("d"), b("e")}, Version: 9})
-	require.Len(t, groups, 1)
-	x.StartGroup(groups[0])
-	p := d.read(x, groups[0])
+	require.Len(t, sets, 1)
+	x.StartSet(sets[0])
+	p := d.read(x, sets[0])
 	require.Equal(t, []request.Response{&kvrpcpb.BatchGetResponse{Pairs: []*kvrpcpb.KvPair{pair("d", "v")}}}, responses(p))
 	require.Len(t, p.Alone, 1)
 	require.True(t, p.Alone[0].TakesLong())

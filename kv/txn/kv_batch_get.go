@@ -24,7 +24,7 @@ type kvBatchGet struct {
 	large bool
 }
 
-// maxShortAnswer is the size of values above which a batch get stops, and starts again outside its group.
+// maxShortAnswer is the size of values above which a batch get stops, and starts again outside its task set.
 const maxShortAnswer = 64 << 10
 
 var errLargeAnswer = errors.New("the answer is too large for a short command")

@@ -41,7 +41,8 @@ func (c kvScan) Needs() (request.Needs, error) {
 	needs, err := needsAt(c.at.version, c.req.Context, request.OneRange(c.req.StartKey, c.req.EndKey, c.req.Reverse))
 	needs.Passes, needs.OmitsKeyspaces, needs.Rows = c.passing, true, c.req.Limit
 	needs.Point = c.req.Limit == 0 // a follower sends such a scan before each get (request.Task.ForLeader)
-	// How a read from any replica is served is decided only for its first command, so it cannot leave a group.
+	// How a read from any replica is served is decided only for its first command, so it cannot leave a task
+	// set.
 	anyReplica := c.req.Context.GetStaleRead() || c.req.Context.GetReplicaRead()
 	needs.FewRows = !needs.Point && c.req.Limit <= request.FewRows && !anyReplica
 	needs.Present, needs.GiveUp = c.at.present, unconfirmedPage

@@ -56,13 +56,13 @@ func TestWhichScansSearchForLocks(t *testing.T) {
 	expect(true, scanBetween("f", "", 9)) // it notes all locks
 	expect(false, scanBetween("f", "", 9))
 
-	s.given(prewriteOf(5, put("g", "v"))) // a follower does not learn of the leader's locks
+	s.given(prewriteOf(5, put("set", "v"))) // a follower does not learn of the leader's locks
 	atFollower := scanBetween("f", "", 9)
 	atFollower.Context = &kvrpcpb.Context{ReplicaRead: true}
 	task := newTask(s.rules, atFollower)
 	task.Announced(&kvrpcpb.ScanResponse{})
 	require.Equal(t, request.Answer, s.read(task, s.x.Start(task)))
-	require.Equal(t, []string{"g"}, lockedIn(task.Result.Response))
+	require.Equal(t, []string{"set"}, lockedIn(task.Result.Response))
 }
 
 // The store's replica of the next region has a lock, whose key is still noted for this region.
@@ -103,7 +103,7 @@ func TestAShortScanDelaysOnlyTheWritersOfItsRows(t *testing.T) {
 			s.given(write(1, 2, "d", "v"))
 			s.run(scanBetween("c", "", 1))
 			for range later {
-				s.run(&kvrpcpb.ScanRequest{StartKey: b("f"), EndKey: b("g"), Limit: 1, Version: 3})
+				s.run(&kvrpcpb.ScanRequest{StartKey: b("f"), EndKey: b("set"), Limit: 1, Version: 3})
 			}
 			_, step := s.begin("", onePCOf(10, key))
 			require.Equal(t, inside || later > 0, step == request.Wait, key)
@@ -185,21 +185,22 @@ func TestScansOfALeaderAgainstFullSearches(t *testing.T) {
 	require.Greater(t, locks, 1000)
 }
 
-// Short scans share a group with each other, but only a limited number of rows, and only within a keyspace.
-func TestGroupsOfScans(t *testing.T) {
+// Short scans share a task set with each other, but only a limited number of rows, and only within a
+// keyspace.
+func TestTaskSetsOfScans(t *testing.T) {
 	sizes := func(reqs ...request.Request) (sizes []int) {
-		var groups request.Groups
+		var sets request.TaskSets
 		for _, req := range reqs {
 			task := newTask(newKVData(t).rules, req)
 			if req.GetContext().GetApiVersion() == keyspace.V2 {
 				task.Client.Mode = keyspace.Txn
 			}
-			groups.Add(task, 0)
+			sets.Add(task, 0)
 		}
-		for _, g := range groups.All {
-			isScan := g.Tasks[0].Uses.Rows > 0
-			require.Equal(t, isScan, g.TakesLong() && g.TakesTurns())
-			sizes = append(sizes, len(g.Tasks))
+		for _, set := range sets.All {
+			isScan := set.Tasks[0].Uses.Rows > 0
+			require.Equal(t, isScan, set.TakesLong() && set.UsesTimeSlices())
+			sizes = append(sizes, len(set.Tasks))
 		}
 		return sizes
 	}
@@ -220,8 +221,8 @@ func TestGroupsOfScans(t *testing.T) {
 	require.Equal(t, []int{2, 1}, sizes(with(v2, "x\x00\x00\x01a"), with(v2, "x\x00\x00\x02a"), with(v2, "x\x00\x00\x01b")))
 }
 
-// A scan that must cross many deleted keys leaves its group, so that the others are answered first.
-func TestAScanOverDeletedKeysLeavesItsGroup(t *testing.T) {
+// A scan that must cross many deleted keys leaves its task set, so that the others are answered first.
+func TestAScanOverDeletedKeysLeavesItsTaskSet(t *testing.T) {
 	d := newKVData(t)
 	for i := range 2 * request.DeadlineStride {
 		d.do(write(10, 12, fmt.Sprint("d", i), "")...)
@@ -229,12 +230,12 @@ func TestAScanOverDeletedKeysLeavesItsGroup(t *testing.T) {
 	d.do(plan(write(10, 12, "c", "1"), write(10, 12, "e", "2"))...)
 	x := searched(d)
 	first, far, last := scanBetween("c", "", 1), scanBetween("d", "", 1), scanBetween("e", "", 1)
-	g := d.message(first, far, last)[0]
-	require.Empty(t, x.StartGroup(g))
-	p := d.read(x, g)
+	set := d.message(first, far, last)[0]
+	require.Empty(t, x.StartSet(set))
+	p := d.read(x, set)
 	require.Equal(t, []request.Response{d.do(first), d.do(last)}, responses(p))
 	require.Len(t, p.Alone, 1)
-	require.True(t, p.Alone[0].TakesTurns())
+	require.True(t, p.Alone[0].UsesTimeSlices())
 	require.Equal(t, []request.Response{d.do(last)}, responses(d.read(x, p.Alone[0])))
 }
 
@@ -267,7 +268,7 @@ func TestAShortScanStepsOverNoOldVersions(t *testing.T) {
 	require.Equal(t, aged, work(10))
 }
 
-// reusing is a snapshot whose scans share an iterator, as those of a group do.
+// reusing is a snapshot whose scans share an iterator, as those of a task set do.
 type reusing struct{ engine.Snapshot }
 
 func (s reusing) NewIterator(cf engine.CF, opts engine.IterOptions) (engine.Iterator, error) {

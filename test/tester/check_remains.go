@@ -104,7 +104,7 @@ func (r *run) firstWaiter() error {
 
 // busy lists the packages and types that appear in a server's stacks only while it works for a client.
 var busy = []string{
-	"shoal/kv/server.(*groupRun)", "shoal/kv/request.", "shoal/kv/txn.",
+	"shoal/kv/server.(*taskRun)", "shoal/kv/request.", "shoal/kv/txn.",
 	"shoal/kv/commands.", "shoal/client/keyclient.",
 }
 

@@ -11,7 +11,7 @@ import (
 
 const milli = time.Millisecond
 
-func begin(x *Turns, owner string, now time.Duration, woken *[]string) *LongRead {
+func begin(x *TimeSlices, owner string, now time.Duration, woken *[]string) *LongRead {
 	r := &LongRead{}
 	r.Wake = func() { *woken = append(*woken, owner) }
 	x.Begin(r, owner, now)
@@ -20,7 +20,7 @@ func begin(x *Turns, owner string, now time.Duration, woken *[]string) *LongRead
 
 // The reads of an owner run freely for a moment, whether it is one long read or many short ones.
 func TestShortReadsRunFreely(t *testing.T) {
-	x, woken := NewTurns(1), []string{}
+	x, woken := NewTimeSlices(1), []string{}
 	busy := begin(x, "busy", 0, &woken)
 	require.Equal(t, Continue, x.Check(busy, 5*milli), "there is a place")
 	require.Equal(t, 1, x.Running())
@@ -31,7 +31,7 @@ func TestShortReadsRunFreely(t *testing.T) {
 		x.End(page, now+milli/5)
 	}
 	page := begin(x, "pages", 12*milli, &woken)
-	require.Equal(t, WaitTurn, x.Check(page, 12*milli+milli/5), "it has used its free time")
+	require.Equal(t, WaitForSlice, x.Check(page, 12*milli+milli/5), "it has used its free time")
 	x.End(page, 13*milli)
 	later := begin(x, "pages", 40*milli, &woken)
 	require.Equal(t, Continue, x.Check(later, 40*milli+milli/5), "there is new free time")
@@ -39,15 +39,15 @@ func TestShortReadsRunFreely(t *testing.T) {
 }
 
 // Owners take turns, however many reads each of them has. A read gives its place up only if others wait.
-func TestOwnersTakeTurns(t *testing.T) {
-	x, woken := NewTurns(1), []string{}
+func TestOwnersAlternate(t *testing.T) {
+	x, woken := NewTimeSlices(1), []string{}
 	first := begin(x, "a", 0, &woken)
 	require.Equal(t, Continue, x.Check(first, 2*milli))
 	require.Equal(t, Continue, x.Check(first, 9*milli), "nobody waits")
 	for _, owner := range []string{"a", "a", "a", "b", "c"} {
-		require.Equal(t, WaitTurn, x.Check(begin(x, owner, 9*milli, &woken), 12*milli))
+		require.Equal(t, WaitForSlice, x.Check(begin(x, owner, 9*milli, &woken), 12*milli))
 	}
-	require.Equal(t, WaitTurn, x.Check(first, 20*milli))
+	require.Equal(t, WaitForSlice, x.Check(first, 20*milli))
 	require.Equal(t, []string{"a"}, woken)
 	require.Equal(t, 5, x.Waiting())
 	x.End(first, 21*milli)
@@ -57,7 +57,7 @@ func TestOwnersTakeTurns(t *testing.T) {
 }
 
 func TestPlacesDependOnPointRequests(t *testing.T) {
-	x := NewTurns(4)
+	x := NewTimeSlices(4)
 	for _, c := range []struct {
 		points bool
 		late   time.Duration
@@ -84,7 +84,7 @@ func TestOneCorePauses(t *testing.T) {
 		oneCore, points bool
 		want            time.Duration
 	}{{true, true, milli}, {true, false, 0}, {false, true, 0}} {
-		x, woken := NewTurns(2), []string{}
+		x, woken := NewTimeSlices(2), []string{}
 		x.OneCore = c.oneCore
 		x.Adapt(2, c.points, 0, 0)
 		first := begin(x, "a", 0, &woken)
@@ -103,7 +103,7 @@ func TestOneCorePauses(t *testing.T) {
 // If goroutines are late beside a single place, its reads pause, up to a limit. The pauses end before there
 // are more places.
 func TestPausesDependOnLateness(t *testing.T) {
-	x, woken, now := NewTurns(3), []string{}, 2*milli
+	x, woken, now := NewTimeSlices(3), []string{}, 2*milli
 	read := begin(x, "a", 0, &woken)
 	require.Equal(t, Continue, x.Check(read, now))
 	for i, c := range []struct {
@@ -130,7 +130,7 @@ func TestPausesDependOnLateness(t *testing.T) {
 // Reads give way to writes only after the free time of their owner, for a limited time, and without a place.
 func TestReadsGiveWayToWrites(t *testing.T) {
 	for writes, want := range map[int]time.Duration{0: 0, 1: 6 * milli, 3: 18 * milli, 1000: maxGiveWay} {
-		x, woken := NewTurns(1), []string{}
+		x, woken := NewTimeSlices(1), []string{}
 		scan := func(owner string, now time.Duration) *LongRead {
 			r := begin(x, owner, now, &woken)
 			r.Writes = writes
@@ -150,25 +150,25 @@ func TestReadsGiveWayToWrites(t *testing.T) {
 }
 
 func TestTooManyReadsWait(t *testing.T) {
-	x, woken := NewTurns(1), []string{}
+	x, woken := NewTimeSlices(1), []string{}
 	require.Equal(t, Continue, x.Check(begin(x, "a", 0, &woken), 2*milli))
 	for range maxWaitingReads {
-		require.Equal(t, WaitTurn, x.Check(begin(x, "shop", 0, &woken), 2*milli))
+		require.Equal(t, WaitForSlice, x.Check(begin(x, "shop", 0, &woken), 2*milli))
 	}
 	require.Equal(t, RefuseRead, x.Check(begin(x, "shop", 0, &woken), 2*milli))
 	for i := range maxWaitingReads {
-		require.Equal(t, WaitTurn, x.Check(begin(x, fmt.Sprint(i), 0, &woken), 2*milli), "others still get a place")
+		require.Equal(t, WaitForSlice, x.Check(begin(x, fmt.Sprint(i), 0, &woken), 2*milli), "others still get a place")
 	}
 	require.Equal(t, RefuseRead, x.Check(begin(x, "late", 0, &woken), 2*milli))
 }
 
 // Whatever reads do, no place stays free while one waits, and there are never more than places of them. Every
 // waiting read is woken once.
-func TestTurnsAgainstRandomReads(t *testing.T) {
+func TestTimeSlicesAgainstRandomReads(t *testing.T) {
 	for seed := range uint64(50) {
 		rng := rand.New(rand.NewPCG(seed, 3))
-		x, now := NewTurns(1+rng.IntN(4)), time.Duration(0)
-		state := map[*LongRead]Turn{}
+		x, now := NewTimeSlices(1+rng.IntN(4)), time.Duration(0)
+		state := map[*LongRead]Decision{}
 		var reads []*LongRead
 		for range 2000 {
 			now += time.Duration(rng.IntN(int(milli)))
@@ -176,7 +176,7 @@ func TestTurnsAgainstRandomReads(t *testing.T) {
 			case n < 3:
 				r := &LongRead{}
 				r.Wake = func() {
-					require.Equal(t, WaitTurn, state[r])
+					require.Equal(t, WaitForSlice, state[r])
 					state[r] = Continue
 				}
 				x.Begin(r, fmt.Sprint(rng.IntN(5)), now)
@@ -191,15 +191,15 @@ func TestTurnsAgainstRandomReads(t *testing.T) {
 				reads = append(reads[:i], reads[i+1:]...)
 			default:
 				if r := reads[rng.IntN(len(reads))]; state[r] == Continue {
-					state[r] = WaitTurn // Wake may be called within Check
-					if turn := x.Check(r, now); turn != WaitTurn {
+					state[r] = WaitForSlice // Wake may be called within Check
+					if turn := x.Check(r, now); turn != WaitForSlice {
 						state[r] = turn
 					}
 				}
 			}
 			waiting := 0
 			for _, turn := range state {
-				if turn == WaitTurn {
+				if turn == WaitForSlice {
 					waiting++
 				}
 			}

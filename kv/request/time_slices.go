@@ -6,9 +6,9 @@ import (
 	"github.com/shoal-kv/shoal/kv/fair"
 )
 
-// Turns decides which long reads of a store run. Otherwise they would use all processors, and point requests
-// would wait until Go interrupts one of them, which takes up to 10 ms. There are no classes of requests: a
-// read is long once it takes long.
+// TimeSlices decides which long reads of a store run. Otherwise they would use all processors, and point
+// requests would wait until Go interrupts one of them, which takes up to 10 ms. There are no classes of
+// requests: a read is long once it takes long.
 //
 //  1. The reads of one owner share freeTime in each freeEvery. Clients divide a long scan into many short
 //     pages, so the time of a single request would show nothing.
@@ -23,11 +23,11 @@ import (
 //     3 ms for each write in progress, times the number of owners that read. They have no place meanwhile,
 //     so other owners' reads continue.
 //
-// Turns is a machine like the Executor: it does not block, it is not safe for concurrent use, and the clock
-// is an argument. The shell asks it before a read's first key, because a page may end before its first
+// TimeSlices is a machine like the Executor: it does not block, it is not safe for concurrent use, and the
+// clock is an argument. The shell asks it before a read's first key, because a page may end before its first
 // checkpoint, and then at each checkpoint (Checkpoint). Point requests never take part, nor do commands with
-// latches, because others wait for their latches (Group.TakesTurns).
-type Turns struct {
+// latches, because others wait for their latches (TaskSet.UsesTimeSlices).
+type TimeSlices struct {
 	// OneCore is set if the store's processors share one core.
 	OneCore bool
 
@@ -55,7 +55,7 @@ type readOwner struct {
 
 // LongRead is a read that may take long. Its zero value has not begun.
 type LongRead struct {
-	// Wake is called once after each Wait, unless End comes first. It must not call Turns.
+	// Wake is called once after each Wait, unless End comes first. It must not call TimeSlices.
 	Wake func()
 	// Writes is the number of writes to which the read gives way (rule 5).
 	Writes int
@@ -66,14 +66,14 @@ type LongRead struct {
 	placed, queued bool
 }
 
-// Turn is what a long read does next.
-type Turn uint8
+// Decision is what a long read does next.
+type Decision uint8
 
 const (
 	// Continue: read on until the next checkpoint.
-	Continue Turn = iota
-	// WaitTurn: wait until Wake is called.
-	WaitTurn
+	Continue Decision = iota
+	// WaitForSlice: wait until Wake is called.
+	WaitForSlice
 	// RefuseRead: too many reads wait, and this read's owner has used up its share of the queue.
 	RefuseRead
 )
@@ -95,13 +95,13 @@ const (
 	lateAbove, lateBelow = time.Millisecond, time.Millisecond / 2
 )
 
-// NewTurns returns the Turns of a store with a number of processors.
-func NewTurns(processors int) *Turns {
-	return &Turns{places: max(1, processors), owners: make(map[string]*readOwner)}
+// NewTimeSlices returns the TimeSlices of a store with a number of processors.
+func NewTimeSlices(processors int) *TimeSlices {
+	return &TimeSlices{places: max(1, processors), owners: make(map[string]*readOwner)}
 }
 
 // Begin adds a read of an owner. End must follow.
-func (x *Turns) Begin(r *LongRead, owner string, now time.Duration) {
+func (x *TimeSlices) Begin(r *LongRead, owner string, now time.Duration) {
 	o := x.owners[owner]
 	if o == nil {
 		if len(x.owners) >= manyOwners {
@@ -122,7 +122,7 @@ func (x *Turns) Begin(r *LongRead, owner string, now time.Duration) {
 }
 
 // Check decides how a read continues. The read has worked since Begin, Check or Wake.
-func (x *Turns) Check(r *LongRead, now time.Duration) Turn {
+func (x *TimeSlices) Check(r *LongRead, now time.Duration) Decision {
 	o := r.owner
 	x.count(r, now)
 	switch {
@@ -150,12 +150,12 @@ func (x *Turns) Check(r *LongRead, now time.Duration) Turn {
 		x.running--
 		x.next(now)
 	}
-	return WaitTurn
+	return WaitForSlice
 }
 
 // Pause returns how long a read that may continue must first be idle, or 0. The read keeps its place
 // meanwhile, so no other one runs instead.
-func (x *Turns) Pause(r *LongRead, now time.Duration) time.Duration {
+func (x *TimeSlices) Pause(r *LongRead, now time.Duration) time.Duration {
 	if x.pause == 0 || !r.placed || x.worked < slice {
 		return 0
 	}
@@ -164,7 +164,7 @@ func (x *Turns) Pause(r *LongRead, now time.Duration) time.Duration {
 }
 
 // GiveWay returns how long a read must be idle before its first Check, or 0 (rule 5).
-func (x *Turns) GiveWay(r *LongRead, now time.Duration) time.Duration {
+func (x *TimeSlices) GiveWay(r *LongRead, now time.Duration) time.Duration {
 	x.count(r, now)
 	o := r.owner
 	idle := o.writesUntil - now
@@ -176,7 +176,7 @@ func (x *Turns) GiveWay(r *LongRead, now time.Duration) time.Duration {
 }
 
 // End removes a read, whether it waits or not.
-func (x *Turns) End(r *LongRead, now time.Duration) {
+func (x *TimeSlices) End(r *LongRead, now time.Duration) {
 	if r.queued {
 		x.leave(r)
 	} else {
@@ -196,7 +196,7 @@ func (x *Turns) End(r *LongRead, now time.Duration) {
 // Adapt changes the number of places, and the pauses. processors are those of the store, and points is true
 // if point requests have arrived since the last call. late is the 99th percentile of the time that runnable
 // goroutines have recently waited for a processor.
-func (x *Turns) Adapt(processors int, points bool, late, now time.Duration) {
+func (x *TimeSlices) Adapt(processors int, points bool, late, now time.Duration) {
 	most, shortest := processors-1, time.Duration(0)
 	if x.OneCore && points {
 		shortest = pauseStep
@@ -218,16 +218,16 @@ func (x *Turns) Adapt(processors int, points bool, late, now time.Duration) {
 }
 
 // Running returns the number of reads that have a place.
-func (x *Turns) Running() int { return x.running }
+func (x *TimeSlices) Running() int { return x.running }
 
 // Waiting returns the number of reads that wait for a place.
-func (x *Turns) Waiting() int { return x.waiting }
+func (x *TimeSlices) Waiting() int { return x.waiting }
 
 // Places returns the number of places.
-func (x *Turns) Places() int { return x.places }
+func (x *TimeSlices) Places() int { return x.places }
 
 // count adds the work of a read to that of its owner.
-func (x *Turns) count(r *LongRead, now time.Duration) {
+func (x *TimeSlices) count(r *LongRead, now time.Duration) {
 	work := max(0, now-r.seen) // a read may end during its pause
 	o := r.owner
 	if now-o.since >= freeEvery {
@@ -244,13 +244,13 @@ func (x *Turns) count(r *LongRead, now time.Duration) {
 	r.seen = now
 }
 
-func (x *Turns) place(r *LongRead, now time.Duration) {
+func (x *TimeSlices) place(r *LongRead, now time.Duration) {
 	x.running++
 	r.placed, r.seen, r.until = true, now, now+slice
 }
 
 // next gives free places to the first owners of the ring.
-func (x *Turns) next(now time.Duration) {
+func (x *TimeSlices) next(now time.Duration) {
 	for x.running < x.places && len(x.ring) > 0 {
 		o := x.ring[0]
 		x.ring = x.ring[1:]
@@ -266,7 +266,7 @@ func (x *Turns) next(now time.Duration) {
 }
 
 // leave removes a waiting read from its queue.
-func (x *Turns) leave(r *LongRead) {
+func (x *TimeSlices) leave(r *LongRead) {
 	o := r.owner
 	r.queued = false
 	x.waiting--
