@@ -154,13 +154,13 @@ type accepted struct{ handshakes }
 // ServerHandshake implements credentials.TransportCredentials.
 func (a accepted) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	slot := slotOf(conn)
-	return slot.follow(conn), a.infoOf(conn, nil, slot), nil
+	return slot.follow(conn), a.infoOf(conn, slot), nil
 }
 
 // infoOf describes an accepted connection.
-func (h handshakes) infoOf(conn net.Conn, arrivals *Arrivals, slot *slot) credentials.AuthInfo {
+func (h handshakes) infoOf(conn net.Conn, slot *slot) credentials.AuthInfo {
 	info := h.info()
-	info.arrivals, info.slot = arrivals, slot
+	info.slot = slot
 	if secure, ok := conn.(*tls.Conn); ok {
 		state := secure.ConnectionState()
 		info.name, info.chains = h.nameOf(state.PeerCertificates), state.VerifiedChains

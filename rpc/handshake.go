@@ -374,13 +374,11 @@ func (h handshakes) ClientHandshake(ctx context.Context, authority string, raw n
 
 // ServerHandshake implements credentials.TransportCredentials.
 func (h handshakes) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	raw = newSocket(raw)
-	arrivals := arrivalsAt(raw)
-	conn, slot, _, err := h.admit(raw, http2)
+	conn, slot, _, err := h.admit(newSocket(raw), http2)
 	if err != nil {
 		return nil, nil, err
 	}
-	return slot.follow(conn), h.infoOf(conn, arrivals, slot), nil
+	return slot.follow(conn), h.infoOf(conn, slot), nil
 }
 
 // authInfo describes the security of a connection.
@@ -390,8 +388,6 @@ type authInfo struct {
 	// name is that of the client's certificate, and chains lead from it to an authority. Only servers set them.
 	name   string
 	chains [][]*x509.Certificate
-	// arrivals are those of an accepted connection, or nil.
-	arrivals *Arrivals
 	// slot is that of an accepted connection, or nil.
 	slot *slot
 }

@@ -39,8 +39,6 @@ type transfer struct {
 	pool mem.BufferPool
 	size int
 	lent *[]byte
-	// stamper, if not nil and enabled, performs the reads.
-	stamper *stamper
 
 	n     int
 	errno syscall.Errno
@@ -129,11 +127,7 @@ func (t *transfer) read(fd uintptr) bool {
 		t.lent = t.pool.Get(t.size)
 		t.buf = *t.lent
 	}
-	if t.stamper != nil && t.stamper.enabled.Load() {
-		t.n, t.errno = t.stamper.receive(fd, t.buf)
-	} else {
-		t.n, t.errno = rawCall(syscall.SYS_READ, fd, t.buf)
-	}
+	t.n, t.errno = rawCall(syscall.SYS_READ, fd, t.buf)
 	if t.pool != nil && t.n == 0 {
 		t.pool.Put(t.lent)
 		t.lent, t.buf = nil, nil

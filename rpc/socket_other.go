@@ -9,6 +9,3 @@ const plainReadBuffer = keptReadBuffer
 
 // newSocket returns conn. Only Linux has a faster replacement.
 func newSocket(conn net.Conn) net.Conn { return conn }
-
-// arrivalsAt returns nil: the times of arrivals are not known.
-func arrivalsAt(net.Conn) *Arrivals { return nil }

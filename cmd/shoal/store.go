@@ -57,7 +57,6 @@ func startStore(ctx context.Context, cfg *config.Config, logger *log.Logger,
 	if err != nil {
 		return nil, err
 	}
-	daemon.UseShortSlices()
 	n, err := node.Start(ctx, cfg, scheduler, logger.Logger, registry,
 		node.WithEngine(config.EngineBadger, openBadger), node.WithLogLevel(logger.Level), node.WithRecentLog(logger.Recent),
 		node.WithBuild(version.Hash()), node.WithCores(node.EnsureProcessors()),

@@ -1,8 +1,6 @@
 package raftstore
 
 import (
-	"unsafe"
-
 	"github.com/pingcap/errors"
 	"golang.org/x/sys/unix"
 
@@ -13,10 +11,8 @@ import (
 // suspended: a lease must not outlive a suspension (R11: no other leader is elected during a lease).
 func Boottime() machine.Instant {
 	var ts unix.Timespec
-	// The call cannot block. unix.ClockGettime announces it to Go's scheduler, which costs more than the call.
-	_, _, errno := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&ts)), 0)
-	if errno != 0 {
-		panic(errors.Annotate(errno, "raftstore: no CLOCK_BOOTTIME"))
+	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
+		panic(errors.Annotate(err, "raftstore: no CLOCK_BOOTTIME"))
 	}
 	return machine.Instant(ts.Nano())
 }
