@@ -120,7 +120,7 @@ func (q *Queue) Lose(losers []Loser) error {
 	if err != nil {
 		return errors.Annotatef(err, "%s cannot be written", LosersFile)
 	}
-	n := note{Lost: losers[0].Reason, Losers: size, Rows: spansOf(ids)}
+	n := note{Lost: losers[0].Reason, Losers: size, Rows: intervalsOf(ids)}
 	if err := q.write(n); err != nil { // the lines count nevertheless, as after a crash at this moment
 		q.mu.Lock()
 		defer q.mu.Unlock()
@@ -193,7 +193,7 @@ func (q *Queue) readLosers() error {
 		}
 		end = at
 		if l.Spool.ID > 0 && l.Spool.ID <= q.last && !q.state.Finished.has(l.Spool.ID) {
-			q.state.apply(note{Lost: l.Spool.Reason, Losers: at, Rows: spans{{l.Spool.ID, l.Spool.ID}}}, q.last)
+			q.state.apply(note{Lost: l.Spool.Reason, Losers: at, Rows: intervals{{l.Spool.ID, l.Spool.ID}}}, q.last)
 		}
 	}
 	if end < size {

@@ -193,7 +193,7 @@ func (q *Queue) keepReserve() {
 func (q *Queue) Try(a Attempt, ids []uint64) error {
 	q.noting.Lock()
 	defer q.noting.Unlock()
-	return q.write(note{Tried: &a, Rows: spansOf(ids)})
+	return q.write(note{Tried: &a, Rows: intervalsOf(ids)})
 }
 
 // HandedOver notes that rows are committed. direct means that the client's own write, which preceded the
@@ -201,7 +201,7 @@ func (q *Queue) Try(a Attempt, ids []uint64) error {
 func (q *Queue) HandedOver(commit uint64, direct bool, ids []uint64) error {
 	q.noting.Lock()
 	defer q.noting.Unlock()
-	return q.write(note{Commit: commit, Direct: direct, Rows: spansOf(ids)})
+	return q.write(note{Commit: commit, Direct: direct, Rows: intervalsOf(ids)})
 }
 
 // Purge gives up all rows that the queue has now. Read returns them with Purged set.

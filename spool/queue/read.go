@@ -90,7 +90,7 @@ func (q *Queue) skip(first, last uint64) error {
 	}
 	q.noting.Lock()
 	defer q.noting.Unlock()
-	n, ok := q.unreadable(span{first, last})
+	n, ok := q.unreadable(interval{first, last})
 	if !ok {
 		return nil
 	}

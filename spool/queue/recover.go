@@ -113,7 +113,7 @@ func (q *Queue) finishMissing() {
 	if len(q.segments) > 0 {
 		before = q.segments[0].first - 1
 	}
-	if n, ok := q.unreadable(span{1, before}); ok {
+	if n, ok := q.unreadable(interval{1, before}); ok {
 		q.state.apply(n, q.last)
 		q.untold.Add(n.Rows.count())
 	}
@@ -124,7 +124,7 @@ func (q *Queue) NewlyUnreadable() uint64 { return q.untold.Swap(0) }
 
 // unreadable logs the unfinished rows of a range as lost, and returns the note about them; false if there are
 // none. The caller holds noting, or is Open.
-func (q *Queue) unreadable(rows span) (note, bool) {
+func (q *Queue) unreadable(rows interval) (note, bool) {
 	q.mu.Lock()
 	n := note{Lost: Unreadable, Losers: q.state.Losers, Rows: without(rows, q.state.Finished)}
 	q.mu.Unlock()

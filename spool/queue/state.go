@@ -11,8 +11,8 @@ import (
 // copy loses nothing. Each further note changes it.
 type state struct {
 	// Accepted is the last row that is known to be durable.
-	Accepted uint64 `json:"accepted"`
-	Finished spans  `json:"finished"`
+	Accepted uint64    `json:"accepted"`
+	Finished intervals `json:"finished"`
 	// Tried has the unfinished rows that a transaction may have committed.
 	Tried []trial `json:"tried"`
 	// Own are the sorted commit timestamps of rows of this queue, as long as it has unfinished rows.
@@ -35,7 +35,7 @@ type state struct {
 
 type trial struct {
 	Attempt
-	Rows spans `json:"rows"`
+	Rows intervals `json:"rows"`
 }
 
 // note is one change of the state.
@@ -44,7 +44,7 @@ type note struct {
 	// Accepted is the last row that was accepted before the note.
 	Accepted uint64 `json:"accepted,omitempty"`
 	// Rows are the rows to which the note applies.
-	Rows spans `json:"rows,omitempty"`
+	Rows intervals `json:"rows,omitempty"`
 	// Tried is the transaction that is about to commit the rows.
 	Tried *Attempt `json:"tried,omitempty"`
 	// Commit is the timestamp at which the rows were committed.
@@ -66,7 +66,7 @@ func decodeNote(b []byte) (n note, err error) {
 	if err := json.Unmarshal(b, &n); err != nil {
 		return n, errors.WithStack(err)
 	}
-	for _, s := range append([]spans{n.Rows}, stateSpans(n.State)...) {
+	for _, s := range append([]intervals{n.Rows}, stateIntervals(n.State)...) {
 		for i, r := range s {
 			if r[0] == 0 || r[1] < r[0] || i > 0 && r[0] <= s[i-1][1] {
 				return n, errDamaged
@@ -76,7 +76,7 @@ func decodeNote(b []byte) (n note, err error) {
 	return n, nil
 }
 
-func stateSpans(s *state) (all []spans) {
+func stateIntervals(s *state) (all []intervals) {
 	if s != nil {
 		all = append(all, s.Finished)
 		for _, t := range s.Tried {
@@ -93,7 +93,7 @@ func (s *state) apply(n note, last uint64) {
 	}
 	s.Newest, s.Purged = max(s.Newest, n.Commit), max(s.Purged, n.Purged)
 	s.Accepted = max(s.Accepted, n.Accepted)
-	for _, rows := range append(stateSpans(n.State), n.Rows) { // the notes of release 0.3.0 lack Accepted
+	for _, rows := range append(stateIntervals(n.State), n.Rows) { // the notes of release 0.3.0 lack Accepted
 		if len(rows) > 0 {
 			s.Accepted = max(s.Accepted, rows[len(rows)-1][1])
 		}
@@ -135,10 +135,10 @@ func (s *state) apply(n note, last uint64) {
 }
 
 // forgetTrials removes rows from earlier attempts, which have failed or are finished.
-func (s *state) forgetTrials(rows spans) {
+func (s *state) forgetTrials(rows intervals) {
 	for i := range s.Tried {
 		t := &s.Tried[i]
-		var left spans
+		var left intervals
 		for _, r := range t.Rows {
 			left = append(left, without(r, rows)...)
 		}
@@ -148,11 +148,11 @@ func (s *state) forgetTrials(rows spans) {
 }
 
 // without returns the parts of a range that are not in a set.
-func without(r span, rows spans) (left spans) {
+func without(r interval, rows intervals) (left intervals) {
 	at, _ := rows.search(r[0])
 	for ; at < len(rows) && rows[at][0] <= r[1]; at++ {
 		if rows[at][0] > r[0] {
-			left = append(left, span{r[0], rows[at][0] - 1})
+			left = append(left, interval{r[0], rows[at][0] - 1})
 		}
 		r[0] = rows[at][1] + 1
 	}
