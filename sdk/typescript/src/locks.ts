@@ -7,7 +7,6 @@ import { setMaxListeners } from "node:events";
 import { LeaseEndedError, LockedError, LockLostError } from "./errors.js";
 import { expect, POLL, undetermined, type Gateways, type Request } from "./gateways.js";
 import type { Header } from "./http.js";
-import type { Lease } from "./lease.js";
 import { CALL, checkOptions } from "./options.js";
 import { Queues, type Leave } from "./queues.js";
 import { Reader, type Stored } from "./reader.js";
@@ -24,6 +23,13 @@ const PAUSE_PER_LOCK = 5;
 // still be in flight, and the reads end.
 const DOUBT_PAUSE = 10_000;
 const DOUBT_TIME = 600_000;
+
+/** What the locks need of their lease. */
+interface Holder {
+  readonly id: string;
+  readonly signal: AbortSignal;
+  end(reason: string): void;
+}
 
 /** A key for which a request has had no answer, so that the lease may hold it although no caller does. */
 interface Doubt {
@@ -48,7 +54,7 @@ export class Locks {
 
   /** The scope ends with the lease. */
   constructor(
-    readonly lease: Lease,
+    readonly lease: Holder,
     private readonly gateways: Gateways,
     readonly scope: Scope,
   ) {
