@@ -33,7 +33,13 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.11"
+          # The last one is the default. TiKV's client for Python has a wheel only for the first.
+          python-version: |
+            3.11
+            3.15
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
       - if: matrix.target == 'test-e2e'
         run: .ci/install
       - run: make tools

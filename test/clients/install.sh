@@ -45,7 +45,7 @@ install_rust() {
 }
 
 install_java() {
-	need "a JDK of version 17 or later" javac --release 17 --version
+	need "a JDK of version 25 or later" javac --release 25 --version
 	need "Maven" command -v mvn
 	local quick=(-XX:TieredStopAtLevel=1 -XX:+UseSerialGC) classes # these programs end before optimization pays
 	MAVEN_OPTS="${MAVEN_OPTS:-} ${quick[*]}" mvn -B -q -f "$example" \

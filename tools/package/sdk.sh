@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Packs the clients for Python and TypeScript: sdk.sh DIRECTORY writes a wheel and an npm archive. It needs Python 3.11
+# Packs the clients for Python and TypeScript: sdk.sh DIRECTORY writes a wheel and an npm archive. It needs Python 3.15
 # or later with venv, and npm. `make package` runs it.
 set -euo pipefail
 out=$(mkdir -p "$1" && realpath "$1")

@@ -37,7 +37,7 @@ def connect() -> Any:
 
 
 db, printing = connect(), threading.Lock()
-calls: dict[int, "Call"] = {}
+calls: dict[int, Call] = {}
 # Both are by the ID of a lease.
 leases: dict[str, Any] = {}
 locks: dict[str, Any] = {}

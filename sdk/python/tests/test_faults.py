@@ -34,7 +34,7 @@ BEGIN_WITH_FIRST_URL = mock.patch("random.randrange", return_value=0)
 
 
 class Request(http.server.BaseHTTPRequestHandler):
-    server: "Proxy"
+    server: Proxy
 
     def forward(self) -> Answer:
         with contextlib.closing(http.client.HTTPSConnection(URL.removeprefix("https://"), context=TLS)) as gateway:

@@ -3,7 +3,7 @@
 import contextlib
 import ssl
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Self, TypeVar
+from typing import Self
 
 from . import _core, _lease, _locks
 from ._errors import Error
@@ -17,8 +17,6 @@ from ._values import Attempt, Batch, Data, Entry, Row
 from ._watch import Watcher
 from ._writes import _Writes
 
-T = TypeVar("T")
-
 
 def connect(
     urls: str | Sequence[str],
@@ -27,7 +25,7 @@ def connect(
     token: str | None = None,
     tls: ssl.SSLContext | None = None,
     timeout: float = 30,
-) -> "DB":
+) -> DB:
     """Returns a DB that uses one of these gateways, and the next one after a failure. It sends no request.
 
     tls has the authority of the gateways, and perhaps a client certificate. timeout is the time in seconds for which
@@ -102,7 +100,7 @@ class Transaction(Snapshot, _Writes):
         """Deletes the keys that a scan finds. Each of them counts as a write."""
         finish(delete_range(self._run, prefix, start, end))
 
-    def fence(self, lock: "Lock") -> None:
+    def fence(self, lock: Lock) -> None:
         """Lets the transaction commit only while a lock is held. Otherwise it raises LockLostError."""
         finish(lock._lock.fence(self._run))
 
@@ -131,7 +129,7 @@ class DB:
         """Closes the connections. Calls in progress fail. Leases are no longer renewed, and expire."""
         finish(self._core.gateways.close())
 
-    def update(self, function: Callable[[Transaction], T], *, timeout: float | None = None) -> T:
+    def update[T](self, function: Callable[[Transaction], T], *, timeout: float | None = None) -> T:
         """Runs a function in a strictly serializable transaction, and returns its result after the commit.
 
         If something that it has read changes, the function runs again, so it must have no other effects. The writes
@@ -199,7 +197,7 @@ class DB:
         value: Data,
         *,
         ttl: int | None = None,
-        lease: "Lease | None" = None,
+        lease: Lease | None = None,
         timeout: float | None = None,
     ) -> None:
         """Transaction.put in a transaction of its own."""
@@ -243,7 +241,7 @@ class DB:
         watcher = Watcher(self._core.gateways, prefix, start, end, key, after)
         return Watch(watcher.next_batch, watcher.close)
 
-    def lease(self, ttl: int = _lease.DEFAULT_TTL, *, timeout: float | None = None) -> "Lease":
+    def lease(self, ttl: int = _lease.DEFAULT_TTL, *, timeout: float | None = None) -> Lease:
         """Makes a lease, which a thread renews. ttl is seconds. The lease survives an outage of two thirds of it."""
         return Lease(finish(_lease.grant(self._core.gateways, ttl, timeout)))
 
@@ -279,7 +277,7 @@ class Lease:
         """Ends the lease, and deletes its keys and locks. After an error it expires."""
         finish(self._lease.revoke(timeout))
 
-    def lock(self, key: Data, *, timeout: float | None = None) -> "Lock":
+    def lock(self, key: Data, *, timeout: float | None = None) -> Lock:
         """Waits until a key is absent, and writes it with the lease. It raises LockedError after the timeout.
 
         A silent gateway gets five more seconds. A lock is not reentrant. If a call that fails has taken the lock, the
@@ -305,7 +303,7 @@ class Lock:
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         try:
             finish(self._lock.leave(failed=kind is not None))
-        except (KeyboardInterrupt, SystemExit):
+        except KeyboardInterrupt, SystemExit:
             self._lock.abandon()
             raise
 
@@ -322,6 +320,6 @@ class Lock:
         """Deletes the key, or raises LockLostError. After UndeterminedError, the client continues in the background."""
         try:
             finish(self._lock.release(timeout))
-        except (KeyboardInterrupt, SystemExit):
+        except KeyboardInterrupt, SystemExit:
             self._lock.abandon()
             raise

@@ -6,7 +6,7 @@ import logging
 import time
 import uuid
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 from . import _errors as errors
 from . import _values as values
@@ -18,8 +18,6 @@ from ._scan import Scan
 from ._scope import Backoff, Scope, Signal
 from ._transaction import Run
 from ._values import Attempt, Data
-
-T = TypeVar("T")
 
 # One transaction of DB.delete_range deletes this many keys, or keys with this many bytes.
 STEP_KEYS, STEP_BYTES = 1000, 512 << 10
@@ -40,7 +38,7 @@ def check_result(result: object, tx: object, advice: str) -> None:
         raise errors.InvalidError("the function has returned a generator that still needs tx: use a loop or a list")
 
 
-def notify(hooks: Iterable[Callable[[T], object]], value: T) -> None:
+def notify[T](hooks: Iterable[Callable[[T], object]], value: T) -> None:
     """Only logs the exception of a hook. If update raised it, the caller would think that nothing was written."""
     for hook in hooks:
         try:
@@ -58,7 +56,7 @@ class Core:
         # The cluster serializes the additions to one key. They wait here, so that they do not use up MAX_REQUESTS.
         self._adders = PerProcess(lambda: Queues(ADDITIONS_PER_KEY))
 
-    async def update(self, function: Callable[[Run], Awaitable[T]], timeout: float | None) -> T:
+    async def update[T](self, function: Callable[[Run], Awaitable[T]], timeout: float | None) -> T:
         scope = self.gateways.scope.within(timeout)
         scope.check()
         retries, backoff, number = self.gateways.retries(scope), Backoff(0.002, 0.25), 0

@@ -9,7 +9,7 @@ import time
 import urllib.parse
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from . import _errors as errors
 from ._http import Address, NotSentError, Response, refuses_certificate
@@ -18,7 +18,6 @@ from ._runtime import PerProcess, Runtime
 from ._scope import Backoff, Scope, Signal
 from ._values import decode
 
-T = TypeVar("T")
 Headers = dict[bytes, bytes]
 
 # One attempt gets a third of a call's time and at most ATTEMPT seconds, so that a silent gateway leaves time for
@@ -59,7 +58,7 @@ to_json = json.JSONEncoder(separators=(",", ":")).encode
 
 
 @dataclass
-class Request(Generic[T]):
+class Request[T]:
     method: str
     path: str
     parse: Callable[[Any, Headers], T]
@@ -75,7 +74,7 @@ class Request(Generic[T]):
     """The monotonic time at which the last copy was sent."""
     in_doubt: bool = False
     """Whether a copy has an unknown outcome, and so may still be applied."""
-    failures: dict[int, "Failure"] = field(default_factory=dict)
+    failures: dict[int, Failure] = field(default_factory=dict)
     """The last failure at each address, by the index of the address."""
 
     def not_before(self, index: int) -> float:
@@ -101,7 +100,7 @@ def expect(condition: object) -> None:
         raise ValueError("the answer does not belong to the request")
 
 
-def attempt_time(request: Request[T], available: float, has_deadline: bool) -> float:
+def attempt_time[T](request: Request[T], available: float, has_deadline: bool) -> float:
     least = min(available, SHORT_CALL) if request.queued else 0
     ordinary = max(least, min(ATTEMPT, available / 3))
     if len(request.body) <= LARGE_BODY:
@@ -174,7 +173,7 @@ class Gateways:
         untrusted = isinstance(error.__cause__, ssl.SSLCertVerificationError) and not self._has_served
         return isinstance(error, errors.TEMPORARY) and not untrusted
 
-    async def call(self, request: Request[T], scope: Scope) -> T:
+    async def call[T](self, request: Request[T], scope: Scope) -> T:
         """Repeats a request that is harmless to repeat."""
         scope.check()
         retries, backoff = self.retries(scope), Backoff(0.02, 1)
@@ -219,12 +218,12 @@ class Gateways:
                     raise errors.UndeterminedError(f"the commit may be applied now or later: {error}") from error
                 raise scope.interruption() or self._cause(request, result)
 
-    def _cause(self, request: Request[T], last: Failure) -> errors.Error:
+    def _cause[T](self, request: Request[T], last: Failure) -> errors.Error:
         """Explains a timeout. A gateway that throttles the client is no outage, although another gateway is down."""
         failures = request.failures.values()
         return max(failures, key=lambda f: (f.code is not None, self.is_outage(f.error), f is last), default=last).error
 
-    def _next_address(self, request: Request[T]) -> int:
+    def _next_address[T](self, request: Request[T]) -> int:
         """Returns the current address, unless a Retry-After lets another one get the request sooner."""
         if not request.failures:
             return self._current
@@ -232,10 +231,10 @@ class Gateways:
         in_turn = [(self._current + i) % count for i in range(count)]
         return min(in_turn, key=lambda index: max(now, request.not_before(index)))
 
-    def _retry_after(self, request: Request[T]) -> float:
+    def _retry_after[T](self, request: Request[T]) -> float:
         return max(0, request.not_before(self._next_address(request)) - time.monotonic())
 
-    async def _send(self, request: Request[T], scope: Scope, retries: Scope) -> T | Failure:
+    async def _send[T](self, request: Request[T], scope: Scope, retries: Scope) -> T | Failure:
         """Sends one copy of a request."""
         if not request.queued:
             return await self._send_now(request, scope, retries)
@@ -245,7 +244,7 @@ class Gateways:
         text = f"the call has waited behind {MAX_REQUESTS} other requests of this DB until its time was over"
         return Failure(errors.UnavailableError(text), sent=False)
 
-    async def _send_now(self, request: Request[T], scope: Scope, retries: Scope) -> T | Failure:
+    async def _send_now[T](self, request: Request[T], scope: Scope, retries: Scope) -> T | Failure:
         index, earlier_doubt, has_deadline = self._next_address(request), request.in_doubt, scope.deadline < math.inf
         available = retries.remaining() * GATEWAY_SHARE if has_deadline else self.timeout
         limit = attempt_time(request, max(0.25, available), has_deadline)
@@ -270,7 +269,7 @@ class Gateways:
             self._move_on(index)
         return result
 
-    def _count_silence(self, index: int, cancelled: Request[T]) -> None:
+    def _count_silence[T](self, index: int, cancelled: Request[T]) -> None:
         now, since = time.monotonic(), max(self._counted_until, cancelled.began + cancelled.wait)
         if index == self._current and now > since:
             self._silence, self._counted_until = self._silence + now - since, now
@@ -284,7 +283,7 @@ class Gateways:
         self._current = (failed + 1) % len(self._addresses)
         self._reset_silence()
 
-    async def _exchange(self, address: Address, request: Request[T], scope: Scope, limit: float) -> T | Failure:
+    async def _exchange[T](self, address: Address, request: Request[T], scope: Scope, limit: float) -> T | Failure:
         timeout = f"{int(min(limit, LONGEST_ATTEMPT) * 1000)}ms"
         query = "".join([f"&{name}={urllib.parse.quote(value, safe='')}" for name, value in request.params.items()])
         target = f"{self._space}{request.path}?encoding=base64&timeout={timeout}{query}"

@@ -71,7 +71,7 @@ class Response:
         text = self.headers.get(b"retry-after", b"").decode("latin-1")
         try:
             wait = float(text) if text.isdigit() else email.utils.parsedate_to_datetime(text).timestamp() - time.time()
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             return 0
         return time.monotonic() + wait
 

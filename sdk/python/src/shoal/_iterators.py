@@ -6,15 +6,13 @@ loop over it would then end as if it had seen all rows.
 
 import threading
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from ._errors import InvalidError
 from ._runtime import finish
 
-T = TypeVar("T")
 
-
-class Source(Generic[T]):
+class Source[T]:
     """fetch returns None at the end. interrupt makes a fetch in progress return None."""
 
     def __init__(self, fetch: Callable[[], Awaitable[T | None]], interrupt: Callable[[], None] = lambda: None) -> None:
@@ -37,7 +35,7 @@ class Source(Generic[T]):
         self._interrupt()
 
 
-class BlockingItems(Source[T], Iterator[T]):
+class BlockingItems[T](Source[T], Iterator[T]):
     def __next__(self) -> T:
         item = finish(self._next())
         if item is None:
@@ -49,7 +47,7 @@ class BlockingItems(Source[T], Iterator[T]):
         self._close()
 
 
-class AsyncItems(Source[T], AsyncGenerator[T, None]):
+class AsyncItems[T](Source[T], AsyncGenerator[T]):
     async def asend(self, _: None) -> T:
         item = await self._next()
         if item is None:

@@ -17,7 +17,7 @@ DEFAULT_TTL = 30
 USABLE_SHARE = 0.99
 
 
-async def grant(gateways: Gateways, ttl: int, timeout: float | None) -> "Lease":
+async def grant(gateways: Gateways, ttl: int, timeout: float | None) -> Lease:
     seconds = values.to_seconds(ttl)
 
     def parse(body: Any, _: Headers) -> str:

@@ -54,7 +54,7 @@ class Locks:
         self._doubts: dict[bytes, Doubt] = {}
         self._mutex, self._watching = threading.RLock(), False
 
-    async def take(self, name: Data, timeout: float | None) -> "Lock":
+    async def take(self, name: Data, timeout: float | None) -> Lock:
         key, waiting = values.to_key(name), self.lease.scope.within(timeout)
         if self.lease.is_inherited():
             raise errors.InvalidError("the lease belongs to the parent process: make another one after the fork")
@@ -145,7 +145,7 @@ class Locks:
     async def _read(self, keys: list[bytes], scope: Scope) -> dict[bytes, Stored]:
         return await Reader(self._gateways, scope, queued=False).get(list(set(keys)))
 
-    async def verify(self, locks: "list[Lock]", scope: Scope) -> None:
+    async def verify(self, locks: list[Lock], scope: Scope) -> None:
         found = await self._read([lock.key for lock in locks], scope)
         for lock in locks:
             if found[lock.key].version != lock.token and lock in self.held:

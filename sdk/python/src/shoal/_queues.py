@@ -17,17 +17,17 @@ class Queues:
         # Each key has its admitted places and its waiting places.
         self._by_key: dict[Hashable, tuple[set[Place], OrderedDict[Place, None]]] = {}
 
-    def place(self, key: Hashable = None) -> "Place":
+    def place(self, key: Hashable = None) -> Place:
         """The place joins its queue only in Place.wait, so an interrupt before its owner's with block leaks nothing."""
         return Place(self, key)
 
-    def join(self, place: "Place") -> None:
+    def join(self, place: Place) -> None:
         with self._mutex:
             _, waiting = self._by_key.setdefault(place.key, (set(), OrderedDict()))
             waiting[place] = None
             self._admit(place.key)
 
-    def leave(self, place: "Place") -> None:
+    def leave(self, place: Place) -> None:
         with self._mutex:
             if place.key in self._by_key:
                 admitted, waiting = self._by_key[place.key]

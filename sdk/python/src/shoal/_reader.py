@@ -1,15 +1,13 @@
 """The requests that read one snapshot."""
 
 from collections.abc import Callable
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from ._errors import TooLargeError, UnsupportedError
 from ._gateways import Gateways, Headers, Request, expect, to_json
 from ._queues import Queues
 from ._scope import Scope
 from ._values import Entry, Range, decode, decode_optional, encode
-
-T = TypeVar("T")
 
 # A batch of gets has at most this many keys, and keys with this many bytes, which fit a proxy's limit of 1 MiB.
 MAX_BATCH, MAX_BATCH_BYTES = 1000, 512 << 10
@@ -45,7 +43,7 @@ class Reader:
         self._level, self._queued, self._first_reads = level or {}, queued, Queues()
         self.transaction: str | None = None
 
-    async def _read(self, method: str, path: str, params: dict[str, str], body: str, parse: Callable[[Any], T]) -> T:
+    async def _read[T](self, method: str, path: str, params: dict[str, str], body: str, parse: Callable[[Any], T]) -> T:
         def parse_with_snapshot(answer: Any, headers: Headers) -> T:
             if answer["timestamp"] is None:  # a gateway also serves raw keys, which have no snapshots
                 raise UnsupportedError(HOLDS_RAW_KEYS)

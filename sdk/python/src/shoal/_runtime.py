@@ -8,9 +8,7 @@ but would not survive a fork.
 import os
 import ssl
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, Generic, Protocol, TypeVar
-
-T = TypeVar("T")
+from typing import Any, Protocol
 
 
 class Wakeup(Protocol):
@@ -45,7 +43,7 @@ class Runtime(Protocol):
     async def close(self) -> None: ...
 
 
-def finish(work: Awaitable[T]) -> T:
+def finish[T](work: Awaitable[T]) -> T:
     """Returns the result of a coroutine that runs on Threads."""
     try:
         next(work.__await__())
@@ -55,7 +53,7 @@ def finish(work: Awaitable[T]) -> T:
     raise AssertionError("a blocking call has suspended")
 
 
-class PerProcess(Generic[T]):
+class PerProcess[T]:
     """State that each forked process creates for itself.
 
     With its parent's connections, a child would read the answers to other processes' requests. In its parent's queues,

@@ -43,10 +43,10 @@ class Scope(NamedTuple):
     signals: tuple[Signal, ...]
     deadline: float = math.inf
 
-    def within(self, timeout: float | None) -> "Scope":
+    def within(self, timeout: float | None) -> Scope:
         return Scope(self.runtime, self.signals, min(self.deadline, deadline_after(timeout)))
 
-    def until(self, signal: Signal) -> "Scope":
+    def until(self, signal: Signal) -> Scope:
         return Scope(self.runtime, (*self.signals, signal), self.deadline)
 
     def remaining(self) -> float:

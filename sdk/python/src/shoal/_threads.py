@@ -15,8 +15,7 @@ from ._runtime import Connection, Wakeup, finish
 class ThreadWakeup:
     """A lock that is free while a wake is pending.
 
-    A signal handler may release a lock, whereas threading.Event.set could deadlock there. A queue.SimpleQueue is no
-    choice either: in Python 3.11, its get waits without end if the timeout passes before the wait has begun.
+    A signal handler may release a lock, whereas threading.Event.set could deadlock there.
     """
 
     def __init__(self) -> None:

@@ -2,21 +2,19 @@
 
 import inspect
 from collections.abc import Callable, Coroutine, Iterable
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from . import _values as values
 from ._errors import Error, InvalidError, TooLargeError
 from ._reader import Reader, Stored
 from ._values import Data, Entry, Range, encode
 
-T = TypeVar("T")
-
 # A transaction that writes may have MAX_ITEMS writes with MAX_BYTES, and as many keys and ranges that it has read.
 MAX_ITEMS, MAX_BYTES = 100_000, 8 << 20
 LIMITS = f"at most {MAX_ITEMS} keys with {MAX_BYTES >> 20} MiB"
 
 
-def plain_hook(hook: Callable[[T], object]) -> Callable[[T], object]:
+def plain_hook[T](hook: Callable[[T], object]) -> Callable[[T], object]:
     if inspect.iscoroutinefunction(hook):
         raise InvalidError("a hook is never awaited, so it must not be async: let a plain function start a task")
     return hook
@@ -34,7 +32,7 @@ class Write(NamedTuple):
             stored = values.compute(key, stored, op, by)
         return stored if self.operations else self.value
 
-    def then(self, key: bytes, op: str, by: int) -> "Write":
+    def then(self, key: bytes, op: str, by: int) -> Write:
         """Returns the write with the effect of this write and a later operation."""
         if not self.operations:
             return self._replace(value=values.compute(key, self.value, op, by))
@@ -111,7 +109,7 @@ class Run:
 
         return self._read([key], conflicts, entry)
 
-    def _read(
+    def _read[T](
         self, keys: Iterable[Data], conflicts: bool, result: Callable[[list[bytes], list[Stored]], T]
     ) -> Coroutine[None, None, T]:
         """Looks at the own writes at once. A coroutine begins only when it is awaited, and would see later writes."""

@@ -8,7 +8,7 @@ import contextlib
 import inspect
 import ssl
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Sequence
-from typing import Self, TypeVar
+from typing import Self
 
 from . import _core, _lease, _locks
 from ._errors import Error, InvalidError
@@ -23,8 +23,6 @@ from ._writes import _Writes
 
 __all__ = ["DB", "Lease", "Lock", "Snapshot", "Transaction", "connect"]
 
-T = TypeVar("T")
-
 
 def connect(
     urls: str | Sequence[str],
@@ -33,7 +31,7 @@ def connect(
     token: str | None = None,
     tls: ssl.SSLContext | None = None,
     timeout: float = 30,
-) -> "DB":
+) -> DB:
     """Returns a DB for the tasks of one event loop. The arguments are those of shoal.connect."""
     return DB(_core.Core(Gateways(Tasks(), urls, keyspace, token, tls, timeout)))
 
@@ -65,7 +63,7 @@ class Snapshot:
         reverse: bool = False,
         limit: int | None = None,
         keys_only: bool = False,
-    ) -> AsyncGenerator[Row, None]:
+    ) -> AsyncGenerator[Row]:
         scan = Scan(self._run, self._conflicts, (prefix, start, end), reverse, limit, keys_only)
         return AsyncItems(scan.next_row)
 
@@ -78,7 +76,7 @@ class Snapshot:
         reverse: bool = False,
         limit: int | None = None,
         keys_only: bool = False,
-    ) -> AsyncGenerator[Entry, None]:
+    ) -> AsyncGenerator[Entry]:
         scan = Scan(self._run, self._conflicts, (prefix, start, end), reverse, limit, keys_only, versions=True)
         return AsyncItems(scan.next_entry)
 
@@ -95,7 +93,7 @@ class Transaction(Snapshot, _Writes):
     def delete_range(self, prefix: Data = b"", *, start: Data = b"", end: Data = b"") -> Coroutine[None, None, None]:
         return delete_range(self._run, prefix, start, end)
 
-    def fence(self, lock: "Lock") -> Coroutine[None, None, None]:
+    def fence(self, lock: Lock) -> Coroutine[None, None, None]:
         return lock._lock.fence(self._run)
 
 
@@ -119,7 +117,7 @@ class DB:
     async def close(self) -> None:
         await self._core.gateways.close()
 
-    async def update(self, function: Callable[[Transaction], Awaitable[T]], *, timeout: float | None = None) -> T:
+    async def update[T](self, function: Callable[[Transaction], Awaitable[T]], *, timeout: float | None = None) -> T:
 
         async def call(run: Run) -> T:
             tx = Transaction(run, conflicts=True)
@@ -169,7 +167,7 @@ class DB:
         limit: int | None = None,
         keys_only: bool = False,
         timeout: float | None = None,
-    ) -> AsyncGenerator[Row, None]:
+    ) -> AsyncGenerator[Row]:
         snapshot = Snapshot(self._core.snapshot(timeout))
         return snapshot.scan(prefix, start=start, end=end, reverse=reverse, limit=limit, keys_only=keys_only)
 
@@ -179,7 +177,7 @@ class DB:
         value: Data,
         *,
         ttl: int | None = None,
-        lease: "Lease | None" = None,
+        lease: Lease | None = None,
         timeout: float | None = None,
     ) -> None:
         await self._write(lambda tx: tx.put(key, value, ttl=ttl, lease=lease), timeout)
@@ -213,11 +211,11 @@ class DB:
         end: Data = b"",
         key: Data | None = None,
         after: int | None = None,
-    ) -> AsyncGenerator[Batch, None]:
+    ) -> AsyncGenerator[Batch]:
         watcher = Watcher(self._core.gateways, prefix, start, end, key, after)
         return AsyncItems(watcher.next_batch, watcher.close)
 
-    async def lease(self, ttl: int = _lease.DEFAULT_TTL, *, timeout: float | None = None) -> "Lease":
+    async def lease(self, ttl: int = _lease.DEFAULT_TTL, *, timeout: float | None = None) -> Lease:
         return Lease(await _lease.grant(self._core.gateways, ttl, timeout))
 
 
@@ -248,7 +246,7 @@ class Lease:
     async def revoke(self, *, timeout: float | None = None) -> None:
         await self._lease.revoke(timeout)
 
-    async def lock(self, key: Data, *, timeout: float | None = None) -> "Lock":
+    async def lock(self, key: Data, *, timeout: float | None = None) -> Lock:
         return Lock(await self._locks.take(key, timeout))
 
 

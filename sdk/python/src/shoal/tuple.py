@@ -10,7 +10,7 @@ The packages for Go and TypeScript produce the same bytes. All NaNs of a type ma
 import math
 import re
 import struct
-from typing import Any, TypeAlias
+from typing import Any
 from uuid import UUID
 
 from ._errors import InvalidError
@@ -23,7 +23,7 @@ class Float32(float):
     """A float that is packed in four bytes, as Go's float32 is."""
 
 
-Element: TypeAlias = "bytes | bytearray | str | tuple[Element, ...] | int | float | bool | UUID | None"
+type Element = bytes | bytearray | str | tuple[Element, ...] | int | float | bool | UUID | None
 
 _NULL, _BYTES, _STRING, _NESTED = 0x00, 0x01, 0x02, 0x05
 _LONG_NEGATIVE, _ZERO, _LONG_POSITIVE = 0x0B, 0x14, 0x1D
