@@ -18,12 +18,9 @@ import (
 	raftmachine "github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/transport"
-	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 const (
-	// clusterLevel is a feature level that every release with this package has.
-	clusterLevel = 3
 	// clusterID is the same for all hosts, because their numbers are random and identify them everywhere.
 	clusterID = 1
 )
@@ -75,7 +72,6 @@ func (h *Host) startStore() error {
 	}
 	h.store = store
 	h.started.Store(true)
-	store.ClusterLevel(registration.Cluster{Known: clusterLevel})
 	for _, r := range regions {
 		h.attach(r)
 	}
@@ -114,7 +110,8 @@ func machineConfig(cfg *config.Config, number uint64) raftmachine.Config {
 	m := raftstore.MachineConfig(cfg, number, rand.Uint64())
 	m.ApplyDelay = 0 // so that Stale reads are nearly up to date
 	m.Split = raftmachine.SplitLimits{}
-	m.HashTicks = 0 // each replica has its own snapshot
+	m.Bundles = false // liveness.go and followers.go inspect the heartbeats of each group
+	m.HashTicks = 0   // each replica has its own snapshot
 	return m
 }
 

@@ -58,17 +58,6 @@ var schedulerBugs = []bug{
 		broken: `		Ops: append(claim, Op{"forgotten/" + storeKey(store.Id), storeOp(store, self).Value}, selfOp(store.Id, self)),`,
 	},
 	{
-		name: "feature-used-too-early", pitfall: "S10", file: "proto/feature/feature.go",
-		old:    `f.Level <= min(c.Known, c.Finished)`,
-		broken: `f.Level <= c.Known`,
-		also:   &bug{file: "kv/raftstore/machine/upgrade.go", old: `needed := c.Finished;`, broken: `needed := c.Known;`},
-	},
-	{
-		name: "message-sent-too-early", pitfall: "S10", file: "kv/raftstore/machine/storemsg/storemsg.go",
-		old:    "	if feature.StoreMessages.On(c) {\n		m.ExtraMsg = ",
-		broken: "	if c.Known < 9 {\n		m.ExtraMsg = ",
-	},
-	{
 		name: "copied-directory-takes-the-place", pitfall: "S19", file: "scheduler/cluster/start.go",
 		old:    `	case !self.Knows(last):`,
 		broken: `	case last == 1:`,

@@ -6,7 +6,6 @@ import (
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
-	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // The checker and the filters of scripts know only raft messages. So they see each heartbeat and each
@@ -56,7 +55,7 @@ func splitBundles(msgs []*raft_serverpb.RaftMessage) (split []*raft_serverpb.Raf
 		add := func(part storemsg.Bundle) {
 			own := *m
 			part.Request, part.Grant = bundle.Request, bundle.Grant
-			part.Put(&own, registration.Cluster{})
+			part.Put(&own)
 			split = append(split, &own)
 		}
 		if bundle.Request.Session != 0 || bundle.Grant.Session != 0 {

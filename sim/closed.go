@@ -141,11 +141,11 @@ func (c *closer) post(messages []closed.Message) {
 }
 
 func (c *closer) send(to *store, m closed.Message) {
-	s, start, answered := c.s, c.s.startNumber(), uint64(0)
+	s, start, answered := c.s, c.s.starts.Number(), uint64(0)
 	from := s.id // an empty disk may replace that of a store while the request is on its way
 	s.c.call(s.p, to.p, time.Second, func(answer func(any)) {
 		if to.id == m.StoreID && to.front != nil && to.front.closer != nil && to.admits(from, start) {
-			answered = to.startNumber()
+			answered = to.starts.Number()
 			answer(to.front.closer.receive(m.Request))
 		}
 	}, func(resp any) {

@@ -83,7 +83,7 @@ func Default(seed uint64) Config {
 		Schedulers: 3, Think: 70 * time.Millisecond, Weather: world.Fair, TxnCache: 1 << 20,
 		Machine: machine.Config{
 			ElectionTicks: 10, HeartbeatTicks: 2, LeaseDuration: machine.Instant(700 * time.Millisecond), PreVote: true,
-			StallTicks: 10,
+			StallTicks: 10, Bundles: true,
 			ApplyDelay: machine.Instant(150 * time.Millisecond),
 			Settings: machine.Settings{
 				WriteWait: machine.Instant(time.Second),

@@ -152,8 +152,8 @@ func (w *watcher) register() {
 	}
 }
 
-// demand asks the stores to resolve the newest change, if that is due. With an odd seed, the watcher is of
-// an earlier release and demands nothing, so its feeds stay on followers.
+// demand asks the stores to resolve the newest change, if that is due. With an odd seed, the watcher
+// demands nothing, so its feeds stay on followers.
 func (w *watcher) demand() {
 	ts, _ := w.ranges.Demand(w.now())
 	if ts == 0 || w.cl.c.cfg.Seed%2 == 1 {

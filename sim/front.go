@@ -15,10 +15,8 @@ import (
 	"github.com/shoal-kv/shoal/kv/request/lockwait"
 	"github.com/shoal-kv/shoal/kv/storage/raftkv"
 	"github.com/shoal-kv/shoal/proto/access"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
-	"github.com/shoal-kv/shoal/sim/world"
 )
 
 // front serves client requests on a store. It has the product's executor and storage, and front_run.go
@@ -55,9 +53,6 @@ type front struct {
 // allKeys is the limit of the scan with which the judge reads all keys.
 const allKeys = 1 << 20
 
-// startsBehind is the probability that a store serves requests without any feature, until its next start.
-const startsBehind = 0.15
-
 func newFront(s *store) *front {
 	f := &front{
 		s: s,
@@ -73,10 +68,6 @@ func newFront(s *store) *front {
 		rng:      s.c.w.Rand(fmt.Sprint("front/", s.id, "/", s.c.w.Now())),
 		named:    make(map[meeting]bool),
 		rights:   make(map[uint32]*access.Rights),
-	}
-	// If Uses is nil, the store uses no feature, like one that has not received the cluster's level yet.
-	if !world.Chance(f.rng, startsBehind) {
-		f.rules.Uses = func(used feature.Feature) bool { return used.Level <= s.level && used.On(s.cluster) }
 	}
 	// The scans have few rows, so only small pages are ever cut.
 	f.rules.Limits.PageSize = pick(f.rng, 1, 200, f.rules.Limits.PageSize)

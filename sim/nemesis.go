@@ -86,7 +86,6 @@ func nemeses() []nemesis {
 		tickerNemeses(),
 		hangNemeses(),
 		snapshotNemeses(),
-		upgradeNemeses(),
 		rotNemeses(),
 		lateNemeses(),
 		answerNemeses(),

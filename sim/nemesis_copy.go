@@ -67,7 +67,7 @@ func (s *store) copied() *store {
 	n := len(s.c.copies)
 	twin := newStore(s.c, s.id)
 	twin.p = s.c.w.NewProcess(firstCopy+n, fmt.Sprintf("%s-copy-%d", storeName(s.id), n+1))
-	twin.level, twin.safePoint = s.level, s.safePoint
+	twin.safePoint = s.safePoint
 	twin.disk = s.disk.Copy(s.c.w, twin.p.Name)
 	twin.lives, twin.settings, twin.random = s.lives+1<<20, s.settings, s.c.w.Rand(twin.p.Name+"/starts")
 	s.rivalry, twin.rivalry = rival, rival
@@ -104,7 +104,6 @@ func (s *store) contend() {
 func (s *store) takePlace() {
 	i := slices.IndexFunc(s.c.stores, func(other *store) bool { return other.id == s.id })
 	if was := s.c.stores[i]; was != s {
-		s.level = max(s.level, was.level) // an upgrade may have reached only the machine that ran last
 		if was.p.Up() {
 			s.c.checker.Killed(s.id)
 		}

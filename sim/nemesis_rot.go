@@ -10,7 +10,6 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 	"github.com/shoal-kv/shoal/proto/consistency"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/sim/disk"
@@ -48,9 +47,9 @@ type rot struct {
 }
 
 // rots reports whether this run may corrupt values silently. It needs raw values, whose stored form the fault
-// knows, and stores that repair replicas. Release 0.1.0 does not repair them.
+// knows.
 func (c *Config) rots() bool {
-	return c.Faults["rot"] > 0 && c.firstLevel() >= feature.Healing.Level && !c.Txn
+	return c.Faults["rot"] > 0 && !c.Txn
 }
 
 // padding returns the number of additional bytes in each value.

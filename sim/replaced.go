@@ -27,14 +27,6 @@ type knownStarts struct {
 	starts map[uint64]uint64
 }
 
-// startNumber returns the number that the store's streams carry. The build of level 0 sends none.
-func (s *store) startNumber() uint64 {
-	if s.level == 0 {
-		return 0
-	}
-	return s.starts.Number()
-}
-
 // admits reports whether the store accepts messages from this start of another store.
 func (s *store) admits(from, start uint64) bool {
 	if !s.knownStarts.newest.Admits(from, start) {

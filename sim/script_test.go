@@ -13,7 +13,6 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/raftstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/sim/world"
 )
 
@@ -33,7 +32,6 @@ import (
 //	versions 1                  seconds after which old versions of transactions' keys are deleted
 //	report 2                    ticks between a leader's reports to the schedulers
 //	measure 5                   ticks between two counts of a region's data; without it the size is unknown
-//	upgrade on                  the stores begin with an earlier build (firstLevel)
 //	rot on                      replicas are compared every 10 s, and a wrong one is rebuilt
 //	election 3 · leasems 160
 //		ticks of an election timeout, with a heartbeat each tick · a leader's longest lease
@@ -95,7 +93,6 @@ import (
 //	                            disk, and the first of them that starts is X from then on
 //	set X tick 50ms · set X election 10 · set X lease 0s
 //		the store's settings from its next start on
-//	upgrade X                   a store that is down gets the latest build
 //	cut X Y · cut X -> Y · isolate X · heal
 //		X or Y may be schedulers; isolate cuts a store off from the others, but not from the schedulers
 //	drop TYPE X -> Y · keep TYPE X -> Y · pass
@@ -246,8 +243,6 @@ func configure(cfg *Config, words []string) error {
 		cfg.VersionLife = time.Duration(n) * time.Second
 	case "report":
 		cfg.Machine.RegionHeartbeatTicks = int(n)
-	case "upgrade":
-		cfg.Faults = map[string]float64{"upgrade": 1} // a script has only its own faults
 	case "rot":
 		cfg.Faults = map[string]float64{"rot": 1}
 	case "loggc":
@@ -394,20 +389,15 @@ var scriptSteps = map[string]struct {
 	"steady":      {4, (*script).steady},
 	"late":        {2, (*script).makeLate},
 
-	"try":     {4, (*script).tryIt},
-	"await":   {2, (*script).await},
-	"kill":    {1, func(s *script, w []string) error { return s.each(w[0], (*store).kill) }},
-	"start":   {1, func(s *script, w []string) error { return s.each(w[0], (*store).start) }},
-	"copy":    {3, (*script).copyDisk},
-	"suspend": {1, func(s *script, w []string) error { return s.each(w[0], func(st *store) { st.p.Suspend() }) }},
-	"resume":  {1, func(s *script, w []string) error { return s.each(w[0], func(st *store) { st.p.Resume() }) }},
-	"set":     {3, (*script).set},
-	"crash":   {3, (*script).crash},
-	"upgrade": {1, func(s *script,
-		w []string,
-	) error {
-		return s.each(w[0], func(st *store) { st.level = feature.Latest })
-	}},
+	"try":          {4, (*script).tryIt},
+	"await":        {2, (*script).await},
+	"kill":         {1, func(s *script, w []string) error { return s.each(w[0], (*store).kill) }},
+	"start":        {1, func(s *script, w []string) error { return s.each(w[0], (*store).start) }},
+	"copy":         {3, (*script).copyDisk},
+	"suspend":      {1, func(s *script, w []string) error { return s.each(w[0], func(st *store) { st.p.Suspend() }) }},
+	"resume":       {1, func(s *script, w []string) error { return s.each(w[0], func(st *store) { st.p.Resume() }) }},
+	"set":          {3, (*script).set},
+	"crash":        {3, (*script).crash},
 	"cut":          {2, (*script).cut},
 	"isolate":      {1, (*script).isolate},
 	"heal":         {0, func(s *script, _ []string) error { s.c.net.HealAll(); return nil }},

@@ -127,15 +127,11 @@ type Cluster struct {
 	result  Result
 	// packets numbers the messages for readers of the trace.
 	packets uint64
-	// finishing is set once the schedulers were asked to finish the upgrade.
-	finishing bool
 	// home is the first region's id.
 	home uint64
 	// filter, if not nil, handles raft messages before the network. If it returns false, the network does not
 	// deliver the message.
 	filter func(from, to *store, m *raft_serverpb.RaftMessage, deliver func()) bool
-	// onSend, if not nil, receives every message that a store sends.
-	onSend func(*raft_serverpb.RaftMessage)
 }
 
 // New creates a cluster of stores that are down. sink receives the events from now on; it may be nil.

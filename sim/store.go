@@ -49,9 +49,6 @@ type store struct {
 	metrics  *raftstore.Metrics
 	figures  *prometheus.Registry // the metrics
 
-	// level is the level of the present or next build; see nemesis_upgrade.go.
-	level uint32
-
 	// safePoint is the newest txn safe point that the store knows; a real store saves it on its disk. cluster is
 	// the schedulers' last answer.
 	safePoint uint64
@@ -92,7 +89,7 @@ type store struct {
 func newStore(c *Cluster, id uint64) *store {
 	name, figures := storeName(id), prometheus.NewRegistry()
 	return &store{
-		c: c, id: id, level: c.cfg.firstLevel(), p: c.w.NewProcess(int(id), name), disk: c.newDisk(name),
+		c: c, id: id, p: c.w.NewProcess(int(id), name), disk: c.newDisk(name),
 		decoded: make(map[uint64]decodedState),
 		random:  c.w.Rand(name + "/starts"),
 		metrics: raftstore.NewMetrics(figures), figures: figures, stalled: make(map[raftstore.WorkerKind]bool),
@@ -134,7 +131,7 @@ func (s *store) address() string { return fmt.Sprintf("%s:%d", s.p.Name, s.id) }
 
 // self returns what the store reports about itself, in addition to its meta.
 func (s *store) self() registration.Store {
-	self := registration.Store{Level: s.level, SafePoint: s.safePoint}
+	self := registration.Store{Level: feature.Latest, SafePoint: s.safePoint}
 	if s.c.cfg.Txn {
 		self.Claims = registration.TxnData
 	}
@@ -198,17 +195,33 @@ func (s *store) start() {
 	s.beat()
 }
 
+// hears processes the scheduler's answer. The store may not be running, because the answer may be the
+// permission to start.
+func (s *store) hears(c registration.Cluster) {
+	s.safePoint, s.cluster = max(s.safePoint, c.TxnSafePoint), c
+	if s.front != nil {
+		s.front.gate.Restrictions.Hear(&c)
+	}
+	if !s.p.Up() {
+		return
+	}
+	s.schedulerSeenAt = machine.Instant(s.p.Monotonic())
+	s.hearsTime(c.Timestamp)
+	s.st.ClusterLevel(c)
+	if k := s.front.kind; k != nil {
+		k.hear(c)
+	}
+	s.pump()
+}
+
 // open creates the store from the content of its disk.
 func (s *store) open() (err error) {
-	if !s.c.cfg.EngineLog && s.level >= feature.Segments.Level {
-		if err = s.disk.MoveLog(s.cluster); err != nil {
+	if !s.c.cfg.EngineLog {
+		if err = s.disk.MoveLog(); err != nil {
 			return err
 		}
 	}
 	if s.opened, err = s.disk.Open(s.p, s.c.w.Trace); err != nil {
-		return err
-	}
-	if err = s.opens(); err != nil {
 		return err
 	}
 	if s.starts == nil {
@@ -313,10 +326,6 @@ func (s *store) Send(msgs []*raft_serverpb.RaftMessage) {
 		msgs = splitBundles(msgs)
 	}
 	for _, m := range msgs {
-		m = s.knownFields(m)
-		if s.c.onSend != nil {
-			s.c.onSend(m)
-		}
 		b, err := m.Marshal()
 		s.c.must(err)
 		to := s.c.storeWith(m.ToPeer.StoreId)
@@ -342,7 +351,7 @@ func (s *store) Send(msgs []*raft_serverpb.RaftMessage) {
 			s.sendSnapshot(to, m, b, packet)
 			continue
 		}
-		start := s.startNumber()
+		start := s.starts.Number()
 		deliver := s.delayed(to, m, func() { s.c.net.Send(s.p, to.p, func() { to.arrive(start, b, packet) }) })
 		if s.c.filter == nil || len(meant) == 0 || s.c.filter(s, to, meant[0], deliver) {
 			deliver()
@@ -364,10 +373,7 @@ func (s *store) arrive(start uint64, b []byte, packet uint64) {
 		}
 		s.c.w.Trace.TellMore(world.Deliver, s.p, from, world.Entry{Text: describe(m), Packet: packet})
 	}
-	if !s.understands(m) {
-		return
-	}
-	s.st.Deliver([]*raft_serverpb.RaftMessage{s.knownFields(m)})
+	s.st.Deliver([]*raft_serverpb.RaftMessage{m})
 	s.pump()
 }
 
@@ -376,7 +382,7 @@ func (s *store) arrive(start uint64, b []byte, packet uint64) {
 func (s *store) sendSnapshot(to *store, m *raft_serverpb.RaftMessage, b []byte, packet uint64) {
 	meta := m.Message.Snapshot.Metadata
 	key := snapfile.Key{RegionID: m.RegionId, Term: meta.Term, Index: meta.Index}
-	start := s.startNumber()
+	start := s.starts.Number()
 	deliver := disk.Transfer(s.c.net, s.p, to.p,
 		func() []byte { return disk.ReadSnapshot(s.opened.Snapshots, key) },
 		func(data []byte) bool {

@@ -107,7 +107,6 @@ func (c *Config) SetTenant() {
 func (c *Config) SetCareless() {
 	c.SetTxn(true)
 	c.Careless, c.Keyspaces, c.Watched, c.OwnClient = true, false, false, 0
-	delete(c.Faults, "upgrade") // the latest features would be off for most of the run
 	c.Stores, c.Replicas, c.Schedulers, c.Clients = 3, 3, 1, 8
 	c.Think, c.Gather, c.Weather = 10*time.Millisecond, min(c.Gather, 5*time.Millisecond), world.Fair
 	c.Machine.Split, c.Limits = machine.SplitLimits{}, Default(c.Seed).Limits

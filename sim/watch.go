@@ -27,7 +27,6 @@ func (s *store) watchRound(r *machine.Effects) {
 		return
 	}
 	s.c.checker.Decided(s.id, r)
-	s.watchLevel(r)
 	s.watchComparisons(r)
 	for i := range r.Write {
 		for _, e := range r.Write[i].Entries {

@@ -29,8 +29,9 @@ import (
 // to them before it opens the engines, so that everything that this start writes follows the settings.
 // keepEncrypted replaces the files of earlier starts.
 //
-// A new store encrypts from its first byte. A store with plaintext must first learn from the scheduler that
-// no earlier release can return. So it registers without encryption, and then opens its engines again.
+// A new store encrypts from its first byte. A store with plaintext may be of an old release, which
+// must still open it if the scheduler refuses it. So it registers without encryption, and then opens its
+// engines again.
 
 const (
 	// encryptedMark is a file in the data engine's directory, with the ID of the newest data key. It shows that
@@ -119,17 +120,13 @@ func (e *engines) updateKeys() error {
 	return nil
 }
 
-// beginEncryption turns encryption on in a store with plaintext, which the scheduler has accepted with the
-// answer told. It reports whether it has opened the engines again; nothing else may use them.
-func (e *engines) beginEncryption(told *registration.Cluster) (reopened bool, err error) {
+// beginEncryption turns encryption on in a store with plaintext, which the scheduler has accepted.
+// It reports whether it has opened the engines again; nothing else may use them.
+func (e *engines) beginEncryption() (reopened bool, err error) {
 	if keys := e.atRest.keys; keys == nil || keys.Saved() {
 		return false, nil
 	}
-	if told == nil || !feature.Encryption.On(*told) {
-		return false, errors.New("security.encryption needs a finished upgrade, because no earlier release can read encrypted " +
-			"files: start the store without it, and run `shoal ctl upgrade finish` first")
-	}
-	if err := e.directory().RaiseLevel(feature.Encryption.Level); err != nil {
+	if err := e.directory().RaiseLevel(feature.Bundles.Level); err != nil {
 		return false, err
 	}
 	e.close()

@@ -92,12 +92,6 @@ func (n *Node) hear(c *registration.Cluster) {
 	}
 }
 
-// uses reports whether the cluster may use a feature, by the scheduler's last answer.
-func (n *Node) uses(f feature.Feature) bool {
-	told := n.scheduler.cluster.Load()
-	return told != nil && f.On(*told)
-}
-
 // register registers the store, and this start of its directory, with the scheduler.
 func (n *Node) register(ctx context.Context, self *metapb.Store) error {
 	port := server.PortLimits(n.cfg.Server.MaxConnections, rpc.MaxMessage)

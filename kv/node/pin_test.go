@@ -12,7 +12,7 @@ import (
 
 func TestAStoreWithoutItsDirectoryStops(t *testing.T) {
 	dir := t.TempDir()
-	n := started(t, dir, finished)
+	n := started(t, dir)
 	defer n.engines.close()
 	for _, name := range []string{"", stateDir, segmentDir, "kv/SYNCED", "raft-log/SYNCED"} {
 		require.Contains(t, n.engines.pinned(), filepath.Join(dir, name))

@@ -13,7 +13,7 @@ import (
 func TestOtherUsersCannotReadAStore(t *testing.T) {
 	dir := t.TempDir()
 	for range 2 {
-		started(t, dir, nil).engines.close()
+		unregistered(t, dir).engines.close()
 		entries, err := os.ReadDir(dir)
 		require.NoError(t, err)
 		require.DirExists(t, filepath.Join(dir, stateDir))

@@ -13,14 +13,12 @@ import (
 	"github.com/shoal-kv/shoal/kv/engine/pebbledb"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/segmentlog"
-	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // Every store with pebble begins with its raft log in an engine, in raft/. A start moves the log to segments,
-// in raft-log/, as soon as the scheduler's answer to the registration shows that the cluster may have them
-// (feature.Segments). In a new cluster this is the first start, and otherwise the first one after the upgrade
-// was finished. If raft-log/ has a log, that is the whole log, and raft/ is a remainder. The store deletes
-// the remainder only after the scheduler has accepted its start with the other log.
+// in raft-log/, as soon as the scheduler has accepted the store. So a store of an old release that is refused
+// still opens with that release. If raft-log/ has a log, that is the whole log, and raft/ is a remainder. The
+// store deletes the remainder only after the scheduler has accepted its start with the other log.
 //
 // Each of the two directories may be a mount point or a symbolic link, and may have other files.
 
@@ -69,10 +67,10 @@ func (e *engines) openSegments() error {
 
 func (e *engines) inDataDir(name string) string { return filepath.Join(e.cfg.Storage.DataDir, name) }
 
-// moveLog moves the raft log to segments, if the cluster may have them, and deletes the old one. The
-// scheduler must have accepted the store with the answer told, and nothing else may use the log. Its users
+// moveLog moves the raft log to segments, and deletes the old one. The
+// scheduler must have accepted the store, and nothing else may use the log. Its users
 // must take raftLog again afterwards.
-func (e *engines) moveLog(told *registration.Cluster) error {
+func (e *engines) moveLog() error {
 	if e.callerOwned || e.cfg.Storage.Engine != config.EnginePebble {
 		return nil
 	}
@@ -81,7 +79,7 @@ func (e *engines) moveLog(told *registration.Cluster) error {
 			zap.String("old", e.inDataDir(logDir)), zap.String("new", e.inDataDir(segmentDir)))
 		return nil
 	}
-	if err := e.copyLog(told); err != nil || e.raftEngine != nil {
+	if err := e.copyLog(); err != nil || e.raftEngine != nil {
 		return err
 	}
 	old := e.inDataDir(logDir)
@@ -101,14 +99,11 @@ func sameDir(a, b string) bool {
 	return errFirst == nil && errSecond == nil && os.SameFile(first, second)
 }
 
-// copyLog copies the raft log to segments, if the cluster may have them, and continues with the copy.
-func (e *engines) copyLog(told *registration.Cluster) error {
-	if told == nil {
-		return nil
-	}
+// copyLog copies the raft log to segments, and continues with the copy.
+func (e *engines) copyLog() error {
 	opts := e.segmentOptions()
 	opts.MakeRoom = nil // the reserve is for writes that cannot wait
-	moved, err := e.directory().MoveLog(*told, opts)
+	moved, err := e.directory().MoveLog(opts)
 	if files.IsFull(err) {
 		e.logger.Warn("the disk has no room for another copy of the raft log: the store keeps the old one until its next start",
 			zap.Error(err))

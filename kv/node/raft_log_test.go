@@ -20,7 +20,6 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/segmentlog"
 	"github.com/shoal-kv/shoal/proto/feature"
-	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // newCluster is a scheduler that knows no store.
@@ -29,52 +28,55 @@ type newCluster struct{ ControlPlane }
 func (newCluster) ClusterID() uint64                       { return 1 }
 func (newCluster) AllocID(context.Context) (uint64, error) { return 7, nil }
 
-// unopened returns a store with this directory, which has the scheduler's answer.
-func unopened(t *testing.T, dir string, told *registration.Cluster) *Node {
+// unopened returns a store with this directory.
+func unopened(t *testing.T, dir string) *Node {
 	cfg := config.Default()
 	cfg.Storage.DataDir = dir
 	n, err := newNode(cfg, zap.NewNop(), nil)
 	require.NoError(t, err)
-	n.scheduler.cluster.Store(told)
 	return n
 }
 
-// started performs the steps of a start that concern the raft log.
-func started(t *testing.T, dir string, told *registration.Cluster) *Node {
-	n := unopened(t, dir, told)
+// unregistered performs the steps of a start that concern the raft log, up to the registration.
+func unregistered(t *testing.T, dir string) *Node {
+	n := unopened(t, dir)
 	require.NoError(t, n.engines.open())
 	_, err := n.engines.directory().Identity(t.Context(), newCluster{}, kvrpcpb.APIVersion_V1)
 	require.NoError(t, err)
 	require.NoError(t, n.begin())
+	return n
+}
+
+// started also performs the steps after the registration.
+func started(t *testing.T, dir string) *Node {
+	n := unregistered(t, dir)
 	disk := &raftstore.Disk{RaftLog: n.engines.raftLog, Data: n.engines.dataEngine}
 	require.NoError(t, n.convertFiles(disk))
 	require.Same(t, n.engines.raftLog, disk.RaftLog)
 	return n
 }
 
-// A store moves its raft log at the first start after the upgrade was finished, and continues with all of it.
-func TestRaftLogMovesAfterTheUpgrade(t *testing.T) {
+// A store moves its raft log once the scheduler has accepted it, and continues with all of it.
+func TestRaftLogMovesAfterTheRegistration(t *testing.T) {
 	dir := t.TempDir()
-	start := func(told *registration.Cluster) *Node { return started(t, dir, told) }
 	inSegments := func(n *Node) bool {
 		_, ok := n.engines.raftLog.(*segmentlog.Log)
 		_, err := os.Stat(filepath.Join(dir, logDir))
 		require.Equal(t, ok, os.IsNotExist(err), "there is one log")
 		return ok
 	}
-	level := feature.Segments.Level
-	before := start(&registration.Cluster{Known: level, Finished: level - 1})
+	before := unregistered(t, dir)
 	require.False(t, inSegments(before))
 	require.NoError(t, before.engines.raftLog.Write([]logstore.Update{{
 		RegionID: 1, Entries: []eraftpb.Entry{{Index: 6, Term: 5}}, State: &raft_serverpb.RaftLocalState{LastIndex: 6},
 	}}))
 	before.engines.close()
 
-	after := start(&registration.Cluster{Known: level, Finished: level})
+	after := started(t, dir)
 	require.True(t, inSegments(after))
 	needed, err := after.engines.directory().Level()
 	require.NoError(t, err)
-	require.Equal(t, level, needed)
+	require.Equal(t, feature.Bundles.Level, needed)
 	require.NoError(t, after.identity.starts.RaiseProgress())
 	after.engines.close()
 
@@ -82,7 +84,7 @@ func TestRaftLogMovesAfterTheUpgrade(t *testing.T) {
 	left, err := pebbledb.Open(pebbledb.Options{Dir: filepath.Join(dir, logDir)})
 	require.NoError(t, err)
 	require.NoError(t, left.Close())
-	again := start(nil)
+	again := started(t, dir)
 	require.True(t, inSegments(again))
 	entries, err := again.engines.raftLog.Entries(1, 6, 7, 0)
 	require.NoError(t, err)
@@ -93,14 +95,9 @@ func TestRaftLogMovesAfterTheUpgrade(t *testing.T) {
 	again.engines.close()
 }
 
-var (
-	unfinished = &registration.Cluster{Known: feature.Segments.Level, Finished: feature.Segments.Level - 1}
-	finished   = &registration.Cluster{Known: feature.Segments.Level, Finished: feature.Segments.Level}
-)
-
 // withOneEntry creates a store whose raft log is in an engine.
 func withOneEntry(t *testing.T, dir string) {
-	n := started(t, dir, unfinished)
+	n := unregistered(t, dir)
 	require.NoError(t, n.engines.raftLog.Write([]logstore.Update{{
 		RegionID: 1, Entries: []eraftpb.Entry{{Index: 6, Term: 5}}, State: &raft_serverpb.RaftLocalState{LastIndex: 6},
 	}}))
@@ -109,7 +106,7 @@ func withOneEntry(t *testing.T, dir string) {
 
 // requireOneEntry starts that store, and reports whether its log is in segments.
 func requireOneEntry(t *testing.T, dir string) (inSegments bool) {
-	n := started(t, dir, finished)
+	n := started(t, dir)
 	defer n.engines.close()
 	entries, err := n.engines.raftLog.Entries(1, 6, 7, 0)
 	require.NoError(t, err)
@@ -180,7 +177,7 @@ func TestForeignSegmentsDeleteNothing(t *testing.T) {
 		require.NoError(t, foreign.PutRecord(key, append([]byte{datadir.FormatVersion}, ident...)))
 		require.NoError(t, foreign.Close())
 
-		n := unopened(t, dir, finished)
+		n := unopened(t, dir)
 		if err = n.engines.open(); err == nil {
 			_, err = n.engines.directory().Identity(t.Context(), newCluster{}, kvrpcpb.APIVersion_V1)
 		}

@@ -202,11 +202,10 @@ func (n *Node) disk() (*raftstore.Disk, error) {
 	return &raftstore.Disk{RaftLog: n.engines.raftLog, Data: n.engines.dataEngine, Snapshots: n.snapshots}, nil
 }
 
-// convertFiles makes the changes of formats that the scheduler's answer allows: it turns on encryption, and
+// convertFiles makes the changes of formats that wait for the registration: it turns on encryption, and
 // moves the raft log to segments. It passes the new engines to their users.
 func (n *Node) convertFiles(disk *raftstore.Disk) error {
-	told := n.scheduler.cluster.Load()
-	reopened, err := n.engines.beginEncryption(told)
+	reopened, err := n.engines.beginEncryption()
 	if err != nil {
 		return err
 	}
@@ -217,7 +216,7 @@ func (n *Node) convertFiles(disk *raftstore.Disk) error {
 		}
 		disk.Data, disk.Snapshots = again.Data, again.Snapshots
 	}
-	if err := n.engines.moveLog(told); err != nil {
+	if err := n.engines.moveLog(); err != nil {
 		return err
 	}
 	disk.RaftLog = n.engines.raftLog

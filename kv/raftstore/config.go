@@ -24,7 +24,7 @@ func MachineConfig(whole *config.Config, storeID, seed uint64) machine.Config {
 	return machine.Config{
 		HibernateTicks: sleep, StallTicks: max(cfg.ElectionTimeoutTicks,
 			ticks(cfg, config.Duration{Duration: hangAtLeast})-cfg.ElectionTimeoutTicks),
-		StoreID: storeID, Seed: seed,
+		StoreID: storeID, Seed: seed, Bundles: true,
 		ElectionTicks: cfg.ElectionTimeoutTicks, HeartbeatTicks: cfg.HeartbeatTicks,
 		TickInterval:  machine.Instant(cfg.BaseTickInterval.Duration),
 		LeaseDuration: machine.Instant(cfg.MaxLeaderLease.Duration), PreVote: cfg.Prevote,

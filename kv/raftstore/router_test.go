@@ -12,7 +12,6 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 	"github.com/shoal-kv/shoal/proto/region"
-	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // Messages of a newer build, and malformed ones, are dropped and counted; others in the same batch are
@@ -36,7 +35,7 @@ func TestUnknownMessagesAreIgnored(t *testing.T) {
 func TestEveryWorkerReceivesABundle(t *testing.T) {
 	r := newRouter(1, 2, Limits{MailboxMessages: 8, LogQueueBytes: 1})
 	bundle := new(raft_serverpb.RaftMessage)
-	storemsg.Bundle{}.Put(bundle, registration.Cluster{})
+	storemsg.Bundle{}.Put(bundle)
 	beat := &raft_serverpb.RaftMessage{RegionId: 1, Message: &eraftpb.Message{MsgType: eraftpb.MessageType_MsgHeartbeat}}
 	r.Deliver([]*raft_serverpb.RaftMessage{bundle, beat})
 	require.Equal(t, []machine.Mail{machine.Step{Msg: bundle}, machine.Step{Msg: beat}}, r.owner(1).take(nil))

@@ -16,7 +16,6 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/rules"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
 )
@@ -201,15 +200,11 @@ func (d *Disk) RunJob(task machine.Job, pace snapfile.Pace) (machine.Mail, error
 }
 
 // raiseLevel records in the data directory the feature level that a build needs to read the data. Only then
-// does it let the engine store values separately, if the level includes that format. The machine requests
-// this after each start.
+// does it let the engine store values separately, a format that the first releases cannot read. The machine
+// requests this after each start.
 func (d *Disk) raiseLevel(level uint32) error {
-	dir := datadir.Directory{DataEngine: d.Data}
-	if err := dir.RaiseLevel(level); err != nil {
-		return err
-	}
-	needed, err := dir.Level()
-	if e, ok := d.Data.(engine.ValueSeparator); ok && err == nil && needed >= feature.SeparateValues.Level {
+	err := datadir.Directory{DataEngine: d.Data}.RaiseLevel(level)
+	if e, ok := d.Data.(engine.ValueSeparator); ok && err == nil {
 		e.SeparateValues()
 	}
 	return err

@@ -25,7 +25,7 @@ func (s *separator) SeparateValues() {
 	require.NoError(s.t, err)
 }
 
-// Values are separated only when the data names the level of the feature, so that no earlier build opens it.
+// Values are separated only when the data names its level, so that no earlier build opens it.
 // A store that starts again separates them again.
 func TestValuesAreSeparatedAfterTheUpgrade(t *testing.T) {
 	open := newDisk().open(t)
@@ -38,11 +38,9 @@ func TestValuesAreSeparatedAfterTheUpgrade(t *testing.T) {
 		_, err := open.RunJob(machine.RaiseDataLevel{Level: level}, nil)
 		require.NoError(t, err)
 	}
-	raise(feature.SeparateValues.Level - 1)
-	require.Zero(t, s.level)
-	raise(feature.SeparateValues.Level)
-	require.Equal(t, feature.SeparateValues.Level, s.level)
+	raise(feature.Latest)
+	require.Equal(t, feature.Latest, s.level)
 	s.level = 0
-	raise(feature.SeparateValues.Level)
-	require.Equal(t, feature.SeparateValues.Level, s.level, "after a restart")
+	raise(feature.Latest)
+	require.Equal(t, feature.Latest, s.level, "after a restart")
 }

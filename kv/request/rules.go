@@ -5,7 +5,6 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/storage"
-	"github.com/shoal-kv/shoal/proto/feature"
 )
 
 // Rules are the settings that determine how a store handles requests.
@@ -19,8 +18,6 @@ type Rules struct {
 	// Keyspaces reports whether the cluster has keyspaces. Then scans of API version 1 omit the keys of
 	// keyspaces. It may be nil.
 	Keyspaces func() bool
-	// Uses reports whether the cluster may use a feature. It may be nil.
-	Uses func(feature.Feature) bool
 	// SafePoint returns the txn safe point, which only grows. It may be nil.
 	SafePoint func() uint64
 	// NewSafePoint reports whether there may be clients that do not know the present txn safe point yet. It may

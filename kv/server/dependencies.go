@@ -14,7 +14,6 @@ import (
 	"github.com/shoal-kv/shoal/kv/server/cdc"
 	"github.com/shoal-kv/shoal/kv/server/closedts"
 	"github.com/shoal-kv/shoal/kv/storage"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/gc"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
@@ -74,8 +73,6 @@ type Dependencies struct {
 	// whether there may be clients that do not know it yet.
 	SafePoint    func() uint64
 	NewSafePoint func() bool
-	// Uses reports whether the cluster may use a feature. Without it, the server uses none.
-	Uses func(feature.Feature) bool
 
 	// Leader returns a region's leader, or nil if it is unknown, and Connect connects to a store. Without them,
 	// followers do not serve transactions' reads.

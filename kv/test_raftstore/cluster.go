@@ -138,8 +138,10 @@ func (c *Cluster) StartServer(id uint64) {
 	ident, err := dir.Identity(context.Background(), reg, kvrpcpb.APIVersion_V1)
 	require.NoError(c.t, err)
 	require.Equal(c.t, id, ident.StoreId)
+	cfg := raftstore.MachineConfig(c.cfg, id, c.nextSeed())
+	cfg.Bundles = false // the filters of the network select messages by region and type
 	n.store, err = raftstore.Open(raftstore.Options{
-		Machine: raftstore.MachineConfig(c.cfg, id, c.nextSeed()), RaftWorkers: 1,
+		Machine: cfg, RaftWorkers: 1,
 		Limits: raftstore.NewLimits(&c.cfg.Raftstore.Queues),
 		Tick:   c.cfg.Raftstore.BaseTickInterval.Duration, StoreHeartbeatInterval: time.Minute,
 		Stats: func(*pdpb.StoreStats) {},

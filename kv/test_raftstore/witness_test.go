@@ -12,9 +12,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/proto/consistency"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/region"
-	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // witnesses is a cluster of three stores that repair replicas. Store 1 leads, and all replicas have agreed
@@ -27,9 +25,6 @@ type witnesses struct {
 func startWitnesses(t *testing.T) witnesses {
 	c := witnesses{Cluster: newCluster(t, 3, config.NewTestConfig())}
 	c.Start()
-	for id := range c.engines {
-		c.enableHealing(id)
-	}
 	c.region = c.GetRegion(nil).Id
 	c.MustPut([]byte("balance"), []byte("100"))
 	c.MustTransferLeader(c.region, c.peerOn(1))
@@ -38,14 +33,9 @@ func startWitnesses(t *testing.T) witnesses {
 	return c
 }
 
-func (c witnesses) enableHealing(store uint64) {
-	c.node(store).store.ClusterLevel(registration.Cluster{Known: feature.Latest})
-}
-
 func (c witnesses) restart(store uint64) {
 	c.StopServer(store)
 	c.StartServer(store)
-	c.enableHealing(store)
 }
 
 func (c witnesses) peerOn(store uint64) *metapb.Peer {
@@ -136,7 +126,6 @@ func TestADifferenceIsShownUntilItIsSettled(t *testing.T) {
 		c.awaitOutcome(2, consistency.Found)
 
 		c.StartServer(3)
-		c.enableHealing(3)
 		c.awaitOutcome(1, consistency.Rebuilt)
 		c.MustHaveValue(1, "balance", "100")
 		require.Empty(t, c.node(2).store.Differences())

@@ -8,14 +8,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/proto/atomicpb"
-	"github.com/shoal-kv/shoal/proto/feature"
 )
-
-// upgraded returns a store whose cluster may use all features.
-func (s *leading) upgraded() *leading {
-	s.rules.Uses = func(feature.Feature) bool { return true }
-	return s
-}
 
 // boundedOf returns the prewrite of the key c that asks for a bound. Its primary key is in another region.
 func boundedOf(start uint64) *kvrpcpb.PrewriteRequest {
@@ -29,12 +22,12 @@ func boundIn(resp request.Response) uint64 { return resp.(*kvrpcpb.PrewriteRespo
 // T34: a reader at 100 arrives before, during or after a prewrite. Either the bound is above it, or it meets
 // the lock, which is an ordinary one.
 func TestAReaderMeetsABoundAtEveryStep(t *testing.T) {
-	s := synced(t).upgraded()
+	s := synced(t)
 	require.True(t, s.run(getAtVersion("c", 100)).(*kvrpcpb.GetResponse).NotFound)
 	s.x.Close(100)
 	require.EqualValues(t, 101, boundIn(s.run(boundedOf(10))))
 
-	s = synced(t).upgraded()
+	s = synced(t)
 	writer, step := s.begin("", boundedOf(10))
 	require.Equal(t, request.Write, step)
 	during, step := s.begin("reader", getAtVersion("c", 100))
@@ -51,7 +44,7 @@ func TestAReaderMeetsABoundAtEveryStep(t *testing.T) {
 
 // T20: a bound is above the closed timestamp, and holds the next one back until its lock is visible.
 func TestABoundAndClosedTimestamps(t *testing.T) {
-	s := synced(t).upgraded()
+	s := synced(t)
 	s.x.Close(50)
 	writer, _ := s.begin("", boundedOf(10))
 	require.Equal(t, map[uint64]uint64{0: 50}, s.x.Close(60))
@@ -61,7 +54,7 @@ func TestABoundAndClosedTimestamps(t *testing.T) {
 // T34: the answer to a prewrite is lost, and the next leader finds its locks. It does not know the readers
 // that have missed them.
 func TestARepeatedPrewriteHasABoundAboveEarlierLeaders(t *testing.T) {
-	s := synced(t).upgraded().timed()
+	s := synced(t).timed()
 	s.run(boundedOf(10))
 	s.term++
 	require.Equal(t, &kvrpcpb.PrewriteResponse{}, s.run(boundedOf(10)), "it does not wait for the scheduler")
@@ -71,7 +64,7 @@ func TestARepeatedPrewriteHasABoundAboveEarlierLeaders(t *testing.T) {
 
 // A prewrite that returns no bound in a new leadership still locks its key, and releases its readers.
 func TestANewLeaderLocksWithoutABound(t *testing.T) {
-	s := synced(t).upgraded()
+	s := synced(t)
 	s.term++
 	writer, step := s.begin("", boundedOf(10))
 	require.Equal(t, request.Write, step)
@@ -85,9 +78,6 @@ func TestANewLeaderLocksWithoutABound(t *testing.T) {
 func TestWhoGetsNoBound(t *testing.T) {
 	for name, change := range map[string]func(*leading, *kvrpcpb.PrewriteRequest){
 		"a client that has not asked": func(_ *leading, q *kvrpcpb.PrewriteRequest) { q.Context = nil },
-		"an unfinished upgrade": func(s *leading, _ *kvrpcpb.PrewriteRequest) {
-			s.rules.Uses = func(f feature.Feature) bool { return f != feature.Bounds }
-		},
 		"a store without a scheduler": func(s *leading, _ *kvrpcpb.PrewriteRequest) { s.x.Timestamp = nil },
 		"an asynchronous commit that needs two phases": func(_ *leading, q *kvrpcpb.PrewriteRequest) {
 			q.UseAsyncCommit, q.MaxCommitTs = true, 10
@@ -100,7 +90,7 @@ func TestWhoGetsNoBound(t *testing.T) {
 		"a lock":     func(s *leading, _ *kvrpcpb.PrewriteRequest) { s.run(prewriteOf(20, put("c", "v"))) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, req := synced(t).upgraded(), boundedOf(10)
+			s, req := synced(t), boundedOf(10)
 			change(s, req)
 			require.Zero(t, boundIn(s.run(req)))
 		})

@@ -16,7 +16,6 @@ import (
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/proto/atomicpb"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/test/testkit/size"
 )
@@ -65,7 +64,6 @@ func newShuffle(t *testing.T, seed uint64) *shuffle {
 	w := &shuffle{leading: newLeading(t).timed().caching(), rng: rand.New(rand.NewPCG(seed, 1)), clock: 10}
 	w.terms = map[uint64]uint64{'c': 1, 'd': 1, 'e': 1}
 	w.inherited = make(map[*request.Task]bool)
-	w.rules.Uses = func(feature.Feature) bool { return true }
 	if seed%3 == 0 {
 		w.inMemory()
 	}

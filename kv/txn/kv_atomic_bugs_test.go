@@ -51,8 +51,6 @@ func TestDeliberateBugsOfBounds(t *testing.T) {
 	})
 	bugs.Catch(t, "TestWhoGetsNoBound", bugs.Bug{
 		Name: "a failed asynchronous commit gets a bound", File: "kv_prewrite.go",
-		Old: "&& !c.req.UseAsyncCommit && !c.req.TryOnePc &&", Broken: "&&",
-	}, bugs.Bug{
-		Name: "bounds do not wait for their feature", File: "kv_prewrite.go", Old: "c.Uses(feature.Bounds)", Broken: "feature.Bounds.Closing",
+		Old: "&& !c.req.UseAsyncCommit && !c.req.TryOnePc", Broken: "",
 	})
 }

@@ -20,7 +20,7 @@ type kvGet struct {
 }
 
 func newGet(r *request.Rules, q *kvrpcpb.GetRequest) kvGet {
-	return kvGet{reading{r}, q, reading{r}.readAt(q.Version, q.Context)}
+	return kvGet{reading{r}, q, readAtOf(q.Version, q.Context)}
 }
 
 func (c kvGet) Needs() (request.Needs, error) {

@@ -11,7 +11,6 @@ import (
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/txn/mvcc"
 	"github.com/shoal-kv/shoal/proto/atomicpb"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/gap"
 )
 
@@ -30,10 +29,10 @@ type readAt struct {
 	present bool
 }
 
-// readAt returns the moment of a request that may ask for the present. Only a leader can serve that.
-func (r reading) readAt(version uint64, c *kvrpcpb.Context) readAt {
+// readAtOf returns the moment of a request that may ask for the present. Only a leader can serve that.
+func readAtOf(version uint64, c *kvrpcpb.Context) readAt {
 	asks := version == 0 && c.GetTxnSource()&atomicpb.Present != 0 && c.IsolationLevel == kvrpcpb.IsolationLevel_SI
-	if asks && !c.ReplicaRead && !c.StaleRead && r.Uses != nil && r.Uses(feature.PresentReads) {
+	if asks && !c.ReplicaRead && !c.StaleRead {
 		return readAt{keys.MaxTimestamp, true}
 	}
 	return readAt{version: version}

@@ -28,7 +28,7 @@ type kvScan struct {
 func newScan(r *request.Rules, q *kvrpcpb.ScanRequest) kvScan {
 	c := kvScan{reading{r}, q, readAt{version: q.Version}}
 	if c.inPages() { // only a page can confirm a read of the present
-		c.at = c.readAt(q.Version, q.Context)
+		c.at = readAtOf(q.Version, q.Context)
 	}
 	return c
 }

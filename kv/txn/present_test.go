@@ -21,13 +21,9 @@ func scanPresent(start string, limit uint32) *kvrpcpb.ScanRequest {
 
 func confirmed(resp request.Response) bool { return resp.(*atomicpb.Page).Has(atomicpb.ShowsPresent) }
 
-func TestOnlyAnUpgradedLeaderConfirmsThePresent(t *testing.T) {
+func TestOnlyALeaderConfirmsThePresent(t *testing.T) {
 	s := synced(t)
 	s.given(write(1, 2, "c", "v"))
-	require.Equal(t, &kvrpcpb.GetResponse{NotFound: true}, s.run(getPresent("c")))
-	require.False(t, confirmed(s.run(scanPresent("c", 9))))
-
-	s.upgraded()
 	require.Equal(t, &kvrpcpb.GetResponse{Value: b("v"), CommitTs: 2}, s.run(getPresent("c")))
 	require.Equal(t, &kvrpcpb.GetResponse{NotFound: true, CommitTs: atomicpb.Absent}, s.run(getPresent("d")))
 	require.True(t, confirmed(s.run(scanPresent("c", 9))))
@@ -39,7 +35,7 @@ func TestOnlyAnUpgradedLeaderConfirmsThePresent(t *testing.T) {
 
 // T37, rule 1.
 func TestAReadOfThePresentPassesNoPrimaryLock(t *testing.T) {
-	s, locking := synced(t).upgraded(), prewriteOf(10, put("c", "v"))
+	s, locking := synced(t), prewriteOf(10, put("c", "v"))
 	locking.PrimaryLock = b("c")
 	s.run(locking)
 	require.NotNil(t, s.run(getPresent("c")).(*kvrpcpb.GetResponse).Error.GetLocked())
@@ -48,7 +44,7 @@ func TestAReadOfThePresentPassesNoPrimaryLock(t *testing.T) {
 
 // T37, rule 2.
 func TestAGetOfThePresentWaitsForItsWriter(t *testing.T) {
-	s := synced(t).upgraded()
+	s := synced(t)
 	writer, _ := s.begin("", onePCOf(10, "c"))
 	get, step := s.begin("get", getPresent("c"))
 	require.Equal(t, request.Wait, step)
@@ -65,7 +61,7 @@ func TestAScanOfThePresentGivesUpAtAWriteOfItsRows(t *testing.T) {
 			"a later commit":    func(s *leading, start func()) { start(); s.run(onePCOf(10, key)) },
 			"a later lock":      func(s *leading, start func()) { start(); s.run(prewriteOf(10, put(key, "w"))) },
 		} {
-			s := synced(t).upgraded()
+			s := synced(t)
 			s.given(write(1, 2, "d", "v"))
 			s.looks(getAtVersion("c", 5))
 			scan := newTask(s.rules, scanPresent("c", 1))
@@ -80,7 +76,7 @@ func TestAScanOfThePresentGivesUpAtAWriteOfItsRows(t *testing.T) {
 func TestAWriterCommitsAboveAReadOfThePresent(t *testing.T) {
 	commitTS := func(resp request.Response) uint64 { return resp.(*kvrpcpb.PrewriteResponse).OnePcCommitTs }
 	for _, read := range []request.Request{getPresent("c"), scanPresent("c", 9)} {
-		s := synced(t).upgraded()
+		s := synced(t)
 		s.x.Leads(1, 1, 1)
 		s.run(read)
 		s.answer(20)
@@ -95,7 +91,7 @@ func TestAWriterCommitsAboveAReadOfThePresent(t *testing.T) {
 
 // T30, T37: a writer that waits for its timestamp has read another key at this timestamp.
 func TestAWriterBehindAMarkPassesItOnToItsReads(t *testing.T) {
-	s := synced(t).upgraded()
+	s := synced(t)
 	s.run(getPresent("c"))
 	command := atomicpb.Request{Start: 10, ReadAt: 10, Writes: []atomicpb.Write{{Key: b("c"), Value: b("v")}}, Keys: [][]byte{b("d")}}
 	_, step := s.begin("", &kvrpcpb.RawCoprocessorRequest{CoprName: atomicpb.Name, Data: command.Encode()})

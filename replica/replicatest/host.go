@@ -81,7 +81,7 @@ func (h *host) start() {
 	cfg := config.Default()
 	cfg.DivideMemory()
 	m := raftstore.MachineConfig(cfg, h.id, h.rand.Uint64())
-	m.ApplyDelay, m.Split, m.HashTicks = 0, raftmachine.SplitLimits{}, 0
+	m.ApplyDelay, m.Split, m.HashTicks, m.Bundles = 0, raftmachine.SplitLimits{}, 0, false
 	m.LogGC = raftmachine.LogGC{Ticks: 10, Threshold: 10, Count: 50}
 	h.store, err = raftstore.Open(raftstore.Options{
 		Machine: m, RaftWorkers: 1, Limits: raftstore.NewLimits(&cfg.Raftstore.Queues), Tick: tick,

@@ -13,7 +13,6 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/datadir"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/segmentlog"
-	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/sim/world"
 )
 
@@ -52,15 +51,15 @@ func (s *segments) crash(keep func(n int) int) {
 	s.log, s.keepsCache = nil, false
 }
 
-// MoveLog moves the raft log to segments, like kv/node, if the cluster may have them.
-func (d *Disk) MoveLog(c registration.Cluster) error {
+// MoveLog moves the raft log to segments, like kv/node.
+func (d *Disk) MoveLog() error {
 	if d.InSegments() {
 		return nil
 	}
 	if d.full {
 		d.obstruct()
 	}
-	_, err := datadir.Directory{RaftLog: logstore.New(d.Log), DataEngine: d.State}.MoveLog(c, d.options())
+	_, err := datadir.Directory{RaftLog: logstore.New(d.Log), DataEngine: d.State}.MoveLog(d.options())
 	if files.IsFull(err) {
 		return nil // the store keeps the old log
 	}

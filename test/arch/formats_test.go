@@ -17,7 +17,7 @@ import (
 // Constants mark what a store writes to disk, and a build stops at a constant that it does not know. The
 // table has the constants of release 0.1.0, later ones that are written only after their feature is
 // enabled, and later ones that earlier builds ignore, like single keys of a store. The kinds of an entry's
-// parts and of messages have their own tables in the product (entry.Kind.Needs, machine.MessageNeeds).
+// parts and of messages have their own tables in the product (entry.Kind, machine.KnowsMessage).
 func TestFormatsWaitForTheGate(t *testing.T) {
 	for _, c := range []struct{ file, names, want string }{
 		{"kv/raftstore/datadir/level.go", `Version$`, "FormatVersion = 1; levelledVersion = 2"},

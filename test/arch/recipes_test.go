@@ -32,7 +32,7 @@ func TestNoCaseIsMissing(t *testing.T) {
 		files     string
 		functions string
 	}{
-		{kinds, "kv/raftstore/entry/kind.go", "known"},
+		{kinds, "kv/raftstore/entry/kind.go", "name"},
 		{kinds, machine + "rules/epoch.go", "EpochRuleOf"},
 		{kinds, machine + "apply/applier.go", "applyPart"},
 		{kinds, machine + "op_diskfull.go", "addsData"},

@@ -6,20 +6,20 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/segmentlog"
 	"github.com/shoal-kv/shoal/proto/feature"
-	"github.com/shoal-kv/shoal/proto/registration"
 )
 
-// MoveLog copies the raft log from its engine to segments, if the cluster may have them, and reports whether
-// it did. Then the segments are the store's log, and the caller deletes the old one. Nothing else may use the
-// log. A full disk is an error without an effect (files.IsFull): the store can continue with the old log.
+// MoveLog copies the raft log from its engine to segments, and reports whether it did; the scheduler must
+// have accepted the store. Then the segments are the store's log, and the caller deletes the old one. Nothing
+// else may use the log. A full disk is an error without an effect (files.IsFull): the store can continue with
+// the old log.
 //
 // The data's level is raised first, because an earlier build would find no raft log, or an old one.
-func (d Directory) MoveLog(c registration.Cluster, to segmentlog.Options) (bool, error) {
+func (d Directory) MoveLog(to segmentlog.Options) (bool, error) {
 	old, inEngine := d.RaftLog.(*logstore.Store)
-	if !inEngine || !feature.Segments.On(c) {
+	if !inEngine {
 		return false, nil
 	}
-	if err := d.RaiseLevel(feature.Segments.Level); err != nil {
+	if err := d.RaiseLevel(feature.Bundles.Level); err != nil {
 		return false, err
 	}
 	err := segmentlog.Convert(old, to)

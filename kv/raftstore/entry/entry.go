@@ -103,7 +103,7 @@ func Decode(payload []byte, visit func(Part) error) error {
 		if d.bad {
 			return errors.Annotate(ErrMalformed, "truncated part of an entry")
 		}
-		if _, ok := c.Kind.Needs(); !ok {
+		if c.Kind.name() == "" {
 			return errors.Annotatef(ErrUnknown, "part of kind %d", byte(c.Kind))
 		}
 		if err := visit(c); err != nil {

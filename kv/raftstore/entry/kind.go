@@ -2,15 +2,13 @@ package entry
 
 import (
 	"fmt"
-
-	"github.com/shoal-kv/shoal/proto/feature"
 )
 
 // Kind is the type of a part.
 type Kind byte
 
 // The kinds of part. The numbers are on disk: never change one. A build that does not know a kind cannot
-// apply it, so a new kind must wait for its feature: see known.
+// apply it, so a new kind must not be proposed before a closing feature is on (package feature).
 const (
 	Write      Kind = 1
 	CompactLog Kind = 2
@@ -31,45 +29,38 @@ const (
 	Ingest Kind = 11
 )
 
-// known is the only table of kinds: Decode refuses a kind that is missing here. needs is the feature that the
-// cluster must have before the kind is proposed. For a kind that 0.1.0 does not have, it is a closing
-// feature of a later level.
-func (k Kind) known() (name string, needs feature.Feature) {
+// name is the only table of kinds. It returns "" for a kind that this build does not know, which Decode
+// refuses.
+func (k Kind) name() string {
 	switch k {
 	case Write:
-		return "write", feature.Released
+		return "write"
 	case CompactLog:
-		return "log compaction", feature.Released
+		return "log compaction"
 	case ChangePeer:
-		return "change of peers", feature.Released
+		return "change of peers"
 	case Split:
-		return "split", feature.Released
+		return "split"
 	case PrepareMerge:
-		return "merge preparation", feature.Released
+		return "merge preparation"
 	case CommitMerge:
-		return "merge", feature.Released
+		return "merge"
 	case RollbackMerge:
-		return "merge rollback", feature.Released
+		return "merge rollback"
 	case Expire:
-		return "expiry", feature.Released
+		return "expiry"
 	case ComputeHash:
-		return "hash", feature.Released
+		return "hash"
 	case VerifyHash:
-		return "hash comparison", feature.Released
+		return "hash comparison"
 	case Ingest:
-		return "bulk load", feature.BulkLoad
+		return "bulk load"
 	}
-	return "", feature.Feature{}
-}
-
-// Needs returns the feature that introduced the kind; false for a kind that this build does not know.
-func (k Kind) Needs() (feature.Feature, bool) {
-	name, needs := k.known()
-	return needs, name != ""
+	return ""
 }
 
 func (k Kind) String() string {
-	if name, _ := k.known(); name != "" {
+	if name := k.name(); name != "" {
 		return name
 	}
 	return fmt.Sprintf("kind %d", byte(k))

@@ -12,8 +12,7 @@
 // index, never a shorter answer.
 //
 // There are two implementations. Package segmentlog stores the log in files of its own. Store keeps it in an
-// engine, for engines in memory, for badger, and for clusters whose upgrade is not finished
-// (feature.Segments).
+// engine, for engines in memory, for badger, and for a store until the scheduler has accepted it.
 package logstore
 
 import (

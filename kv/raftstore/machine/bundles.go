@@ -5,7 +5,6 @@ import (
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/raft"
 )
@@ -32,11 +31,9 @@ type pendingBundle struct {
 	listed bool
 }
 
-func (m *RaftMachine) sendsBundles() bool { return feature.Bundles.On(m.cluster) }
-
 // tickNode passes a tick to a peer's raft node.
 func (m *RaftMachine) tickNode(p *peer) {
-	if !m.sendsBundles() {
+	if !m.cfg.Bundles {
 		p.node.Tick()
 		return
 	}
@@ -88,7 +85,7 @@ func (m *RaftMachine) sendBundle(storeID uint64, b storemsg.Bundle) {
 		FromPeer: &metapb.Peer{StoreId: m.cfg.StoreID}, ToPeer: &metapb.Peer{StoreId: storeID},
 		DiskUsage: m.fullDisks[m.cfg.StoreID],
 	}
-	b.Put(msg, m.cluster)
+	b.Put(msg)
 	m.effects.Send = append(m.effects.Send, msg)
 }
 

@@ -10,15 +10,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
-	"github.com/shoal-kv/shoal/proto/feature"
-	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // trio are stores 1 to 3, with messages that arrive at once.
 type trio [3]*rig
 
 // newTrio returns stores whose regions have elected leaders. Region 1 contains the key "a".
-func newTrio(t *testing.T, regions uint64, level uint32) (stores trio) {
+func newTrio(t *testing.T, regions uint64) (stores trio) {
 	var all []*metapb.Region
 	for id := uint64(1); id <= regions; id++ {
 		r := threeRegion()
@@ -33,9 +31,8 @@ func newTrio(t *testing.T, regions uint64, level uint32) (stores trio) {
 	}
 	for i := range stores {
 		cfg := testConfig(uint64(i + 1))
-		cfg.TickInterval = 100
+		cfg.TickInterval, cfg.Bundles = 100, true
 		stores[i] = newRigOf(t, cfg, all...)
-		stores[i].run(ClusterLevel{registration.Cluster{Known: level}})
 	}
 	stores.ticks(100)
 	return stores
@@ -74,28 +71,20 @@ func (stores trio) leaderOf(regionID uint64) *rig {
 // The number of messages between stores without writes does not depend on the number of their regions.
 func TestHeartbeatsOfAllRegionsShareAMessage(t *testing.T) {
 	const regions, ticks, directions = 30, 20, 6
-	for _, c := range []struct {
-		level    uint32
-		messages int
-	}{
-		{feature.Bundles.Level - 1, regions * 4 * ticks / testConfig(1).HeartbeatTicks},
-		{feature.Bundles.Level, directions * 2 * ticks},
-	} {
-		stores := newTrio(t, regions, c.level)
-		sent := stores.ticks(ticks)
-		require.LessOrEqual(t, len(sent), c.messages)
-		for _, m := range sent {
-			require.Equal(t, c.level == feature.Bundles.Level, storemsg.IsBundle(m))
-		}
-		for id := uint64(1); id <= regions; id++ {
-			g := stores.leaderOf(id)
-			require.True(t, g.views[id].HasLease(g.now+400), "region %d at level %d", id, c.level)
-		}
+	stores := newTrio(t, regions)
+	sent := stores.ticks(ticks)
+	require.LessOrEqual(t, len(sent), directions*2*ticks)
+	for _, m := range sent {
+		require.True(t, storemsg.IsBundle(m))
+	}
+	for id := uint64(1); id <= regions; id++ {
+		g := stores.leaderOf(id)
+		require.True(t, g.views[id].HasLease(g.now+400), "region %d", id)
 	}
 }
 
 func TestFollowersLearnACommitFromABundle(t *testing.T) {
-	stores := newTrio(t, 1, feature.Bundles.Level)
+	stores := newTrio(t, 1)
 	leader := stores.leaderOf(1)
 	leader.run(leader.put("a", 1, func(err error) { require.NoError(t, err) }))
 	stores.exchange()
@@ -113,7 +102,7 @@ func TestFollowersLearnACommitFromABundle(t *testing.T) {
 // A lone put costs two appends and their acknowledgements, and one synced entry on each store. Its commit
 // needs no message and no write of its own.
 func TestTheCostOfAPut(t *testing.T) {
-	stores := newTrio(t, 1, feature.Bundles.Level)
+	stores := newTrio(t, 1)
 	for _, g := range stores {
 		g.rounds = nil
 	}
@@ -134,7 +123,7 @@ func TestTheCostOfAPut(t *testing.T) {
 
 // A peer is not processed at a tick without work, but its view must not keep old indexes.
 func TestTheNextTickPublishesPostponedIndexes(t *testing.T) {
-	stores := newTrio(t, 1, feature.Bundles.Level)
+	stores := newTrio(t, 1)
 	leader := stores.leaderOf(1)
 	for _, key := range []string{"a", "b"} {
 		leader.run(leader.put(key, 1, func(err error) { require.NoError(t, err) }))
@@ -149,7 +138,7 @@ func TestTheNextTickPublishesPostponedIndexes(t *testing.T) {
 }
 
 func TestRegionsHibernateAfterBundles(t *testing.T) {
-	stores := newTrio(t, 3, feature.Bundles.Level)
+	stores := newTrio(t, 3)
 	for _, g := range stores {
 		g.raft.cfg.HibernateTicks = 10
 		for _, other := range stores {
@@ -172,7 +161,7 @@ func TestWhichPeersIgnoreBundles(t *testing.T) {
 		"the sender is no member":   func(p *peer, _ *raft_serverpb.RaftMessage) { p.region = &metapb.Region{Id: 1} },
 		"the sender is not its own": func(_ *peer, m *raft_serverpb.RaftMessage) { m.FromPeer.StoreId = 4 },
 	} {
-		stores := newTrio(t, 1, feature.Bundles.Level)
+		stores := newTrio(t, 1)
 		leader := stores.leaderOf(1)
 		leader.run(Tick{}, Tick{})
 		bundle := leader.sent[0]
@@ -185,7 +174,7 @@ func TestWhichPeersIgnoreBundles(t *testing.T) {
 
 // Between stores without writes, only bundles report a full disk, and that it has room again.
 func TestABundleReportsAFullDisk(t *testing.T) {
-	stores := newTrio(t, 1, feature.Bundles.Level)
+	stores := newTrio(t, 1)
 	leader := stores.leaderOf(1)
 	id := leader.raft.cfg.StoreID%3 + 1
 	for _, usage := range []disk_usage.DiskUsage{disk_usage.DiskUsage_AlreadyFull, disk_usage.DiskUsage_Normal} {

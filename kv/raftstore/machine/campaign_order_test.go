@@ -6,8 +6,6 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 	"github.com/stretchr/testify/require"
-
-	"github.com/shoal-kv/shoal/proto/feature"
 )
 
 // tickWithout runs a tick on two stores that cannot reach the third one, and delivers their other messages.
@@ -43,7 +41,7 @@ func (g *rig) countLeaders() (n int) {
 func TestAllRegionsOfADeadStoreElectLeadersEarly(t *testing.T) {
 	const regions = 36
 	for name, stores := range map[string]trio{
-		"heartbeats":  newTrio(t, regions, feature.Bundles.Level),
+		"heartbeats":  newTrio(t, regions),
 		"pair leases": newPairedTrio(t, regions),
 	} {
 		timeout := stores[0].raft.cfg.ElectionTicks
@@ -80,7 +78,7 @@ func TestABrokenConnectionToALivingLeaderChangesNoTimeout(t *testing.T) {
 // Each region's first voter must be on a store that lives.
 func TestTheOrderOfCampaignsSkipsAllUnreachableStores(t *testing.T) {
 	for follower := range uint64(2) {
-		stores := newTrio(t, 1, feature.Bundles.Level)
+		stores := newTrio(t, 1)
 		g := stores[(stores.leaderOf(1).raft.cfg.StoreID+follower)%3]
 		own, timeout := g.raft.cfg.StoreID, g.raft.cfg.ElectionTicks
 		g.run(Unreachable{StoreID: own%3 + 1}, Unreachable{StoreID: (own+1)%3 + 1})
@@ -94,7 +92,7 @@ func TestWhenAHibernatingFollowerGrantsAPreVote(t *testing.T) {
 		slept               int
 		unreachable, grants bool
 	}{{20, true, true}, {20, false, false}, {3, true, false}} {
-		stores := newTrio(t, 1, feature.Bundles.Level)
+		stores := newTrio(t, 1)
 		g := stores.followerAfterHeartbeat()
 		g.raft.hibernate(g.raft.peers[1])
 		for range c.slept {

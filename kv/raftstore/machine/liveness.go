@@ -59,7 +59,7 @@ func (m *StoreMachine) handleStoreTick(round *Effects, contact, now Instant) {
 		}
 		for _, id := range n.stores {
 			msg := &raft_serverpb.RaftMessage{FromPeer: &metapb.Peer{StoreId: m.storeID}, ToPeer: &metapb.Peer{StoreId: id}}
-			storemsg.Liveness{BootID: n.cfg.bootID(), Condition: own}.Put(msg, m.cluster)
+			storemsg.Liveness{BootID: n.cfg.bootID(), Condition: own}.Put(msg)
 			round.Send = append(round.Send, msg)
 		}
 	}

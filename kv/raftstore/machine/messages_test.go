@@ -9,11 +9,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
-	"github.com/shoal-kv/shoal/proto/feature"
 )
 
-// Release 0.1.0 drops messages of unknown kinds, so a new kind needs a feature of a later level.
-func TestMessagesNameTheirLevel(t *testing.T) {
+// The previous release drops messages of unknown kinds, so a new kind needs a feature of a later level.
+func TestMessagesAreThoseOfThePreviousRelease(t *testing.T) {
+	const advice = "%s: keep a released kind; give a new one a feature in proto/feature, and send it only when Feature.On"
 	releasedExtra := []raft_serverpb.ExtraMessageType{
 		raft_serverpb.ExtraMessageType_MsgRegionWakeUp, raft_serverpb.ExtraMessageType_MsgWantRollbackMerge,
 		raft_serverpb.ExtraMessageType_MsgCheckStalePeer, raft_serverpb.ExtraMessageType_MsgCheckStalePeerResponse,
@@ -21,13 +21,12 @@ func TestMessagesNameTheirLevel(t *testing.T) {
 	}
 	for number, name := range raft_serverpb.ExtraMessageType_name {
 		kind := raft_serverpb.ExtraMessageType(number)
-		needs, known := MessageNeeds(&raft_serverpb.RaftMessage{ExtraMsg: &raft_serverpb.ExtraMessage{Type: kind}})
-		requireLevel(t, name, needs, known, slices.Contains(releasedExtra, kind))
+		known := KnowsMessage(&raft_serverpb.RaftMessage{ExtraMsg: &raft_serverpb.ExtraMessage{Type: kind}})
+		require.Equal(t, slices.Contains(releasedExtra, kind), known, advice, name)
 	}
-	for _, kind := range []raft_serverpb.ExtraMessageType{storemsg.TypeLiveness, storemsg.TypeCommitMerge} {
-		needs, known := MessageNeeds(&raft_serverpb.RaftMessage{ExtraMsg: &raft_serverpb.ExtraMessage{Type: kind}})
-		require.True(t, known)
-		require.Equal(t, feature.StoreMessages, needs)
+	for kind := storemsg.TypeLiveness; kind < storemsg.TypeLiveness+100; kind++ {
+		known := KnowsMessage(&raft_serverpb.RaftMessage{ExtraMsg: &raft_serverpb.ExtraMessage{Type: kind}})
+		require.Equal(t, kind <= storemsg.TypeBundle, known, advice, kind)
 	}
 	releasedRaft := []eraftpb.MessageType{
 		eraftpb.MessageType_MsgAppend, eraftpb.MessageType_MsgAppendResponse,
@@ -38,18 +37,7 @@ func TestMessagesNameTheirLevel(t *testing.T) {
 	}
 	for number, name := range eraftpb.MessageType_name {
 		kind := eraftpb.MessageType(number)
-		needs, known := MessageNeeds(&raft_serverpb.RaftMessage{Message: &eraftpb.Message{MsgType: kind}})
-		requireLevel(t, name, needs, known, slices.Contains(releasedRaft, kind))
-	}
-}
-
-func requireLevel(t *testing.T, name string, needs feature.Feature, known, released bool) {
-	t.Helper()
-	if released {
-		require.True(t, known, "%s was released with 0.1.0 and must stay", name)
-		require.Zero(t, needs.Level, name)
-	} else if known {
-		require.NotZero(t, needs.Level, "%s is new: name its feature in proto/feature, and send it only when Feature.On",
-			name)
+		known := KnowsMessage(&raft_serverpb.RaftMessage{Message: &eraftpb.Message{MsgType: kind}})
+		require.Equal(t, slices.Contains(releasedRaft, kind), known, advice, name)
 	}
 }

@@ -220,7 +220,7 @@ func (m *RaftMachine) compactLog(p *peer) {
 	cmd := entry.Part{
 		Kind: entry.CompactLog, Epoch: entry.EpochOf(p.region.RegionEpoch), Body: entry.EncodeCompactLog(index, term),
 	}
-	if m.propose(p, cmd) == nil {
+	if p.node.Propose(entry.Encode(cmd)) == nil {
 		p.compaction.last = logstore.EntryID{Index: p.node.Raft.RaftLog.LastIndex(), Term: p.term()}
 	} // otherwise raft has dropped it, and the next check proposes it again
 }

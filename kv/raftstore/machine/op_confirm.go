@@ -8,7 +8,6 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 	"github.com/shoal-kv/shoal/proto/consistency"
-	"github.com/shoal-kv/shoal/proto/feature"
 )
 
 // A confirmation ends the doubts about a replica (apply.Doubts): that it is a copy, and that it differs.
@@ -67,7 +66,7 @@ func (m *RaftMachine) requestComparison(p *peer) {
 // tellLeader sends a message to the region's leader, which may be this peer.
 func (m *RaftMachine) tellLeader(p *peer, h storemsg.Healing) {
 	switch lead := p.leader(); {
-	case lead == nil || !feature.Healing.On(m.cluster):
+	case lead == nil:
 	case p.isLeader():
 		m.handleAsLeader(p, p.id, h)
 	default:
@@ -93,10 +92,6 @@ func (m *RaftMachine) allAnswer(p *peer) bool {
 // replica may be the leader now, or the leader may be a copy of it.
 func (m *RaftMachine) agrees(p *peer) {
 	p.heal.next, p.heal.pause = 0, 0
-	if !feature.Healing.On(m.cluster) && !p.check.Copied { // no confirmation can be sent
-		m.settle(p)
-		return
-	}
 	m.tellLeader(p, storemsg.Healing{Step: storemsg.Agrees, Index: p.check.Index, Hash: p.check.Hash})
 }
 

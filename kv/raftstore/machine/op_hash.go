@@ -69,7 +69,7 @@ type HashCheck struct {
 
 func (m *RaftMachine) checkConsistency(p *peer, done func(error)) error {
 	cmd := entry.Part{Kind: entry.ComputeHash, Epoch: entry.EpochOf(p.region.RegionEpoch)}
-	if err := m.propose(p, cmd); err != nil {
+	if err := p.node.Propose(entry.Encode(cmd)); err != nil {
 		return errors.Annotatef(err, "region %d: cannot compare its replicas now", p.regionID)
 	}
 	m.await(p, done)
@@ -87,7 +87,7 @@ func (m *RaftMachine) handleHashComputed(mail HashComputed) {
 			Kind: entry.VerifyHash, Epoch: entry.EpochOf(p.region.RegionEpoch),
 			Body: entry.EncodeVerifyHash(mail.Index, mail.Hash),
 		}
-		_ = m.propose(p, cmd) // if it is dropped, another comparison follows
+		_ = p.node.Propose(entry.Encode(cmd)) // if it is dropped, another comparison follows
 	}
 	if mail.Index == p.heal.partsAt {
 		m.reportHash(p, storemsg.Healing{Hash: mail.Hash, Parts: mail.Parts, Copied: mail.Copied})

@@ -7,7 +7,6 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 	"github.com/shoal-kv/shoal/proto/consistency"
-	"github.com/shoal-kv/shoal/proto/feature"
 )
 
 // A replica that differs from an agreeing majority is rebuilt without an administrator.
@@ -87,9 +86,6 @@ func (h *healing) busy(*peer) bool {
 
 func (h *healing) unreported() bool { return h.differsAt > 0 && !h.reported }
 
-// mayHeal reports whether this store may rebuild replicas by itself.
-func (m *RaftMachine) mayHeal() bool { return m.cfg.AutoRepair && feature.Healing.On(m.cluster) }
-
 func (m *RaftMachine) reportHealing(p *peer, outcome consistency.Outcome, keys *consistency.Span) {
 	p.heal.reported = outcome.Open()
 	m.effects.Jobs = append(m.effects.Jobs,
@@ -111,7 +107,7 @@ func (m *RaftMachine) differs(p *peer) {
 // announceDifference shows a difference to the administrators, and schedules the reports to the leader.
 func (m *RaftMachine) announceDifference(p *peer) {
 	h := &p.heal
-	if !m.mayHeal() {
+	if !m.cfg.AutoRepair {
 		m.reportHealing(p, consistency.Unrepaired, nil)
 		return
 	}
@@ -141,7 +137,7 @@ func (m *RaftMachine) heal(p *peer) {
 	if h.next == 0 || p.ticks < h.next || h.order != nil || p.damage.reason != "" {
 		return
 	}
-	if !m.mayHeal() || h.pause > lastPause*uint64(m.cfg.ElectionTicks) {
+	if !m.cfg.AutoRepair || h.pause > lastPause*uint64(m.cfg.ElectionTicks) {
 		h.next, h.pause = 0, 0 // the next regular comparison begins again
 		m.reportHealing(p, consistency.Unrepaired, nil)
 		return
@@ -159,7 +155,7 @@ func (m *RaftMachine) sendHealing(p *peer, to *metapb.Peer, h storemsg.Healing) 
 	msg := &raft_serverpb.RaftMessage{
 		RegionId: p.regionID, FromPeer: p.self(m.cfg.StoreID), ToPeer: to, RegionEpoch: p.region.RegionEpoch,
 	}
-	h.Put(msg, m.cluster)
+	h.Put(msg)
 	m.effects.Send = append(m.effects.Send, msg)
 }
 
@@ -203,7 +199,7 @@ func (m *RaftMachine) handleAsLeader(p *peer, from uint64, h storemsg.Healing) {
 // compareInParts starts the comparison that shows which replica is wrong, if every replica can answer.
 func (m *RaftMachine) compareInParts(p *peer) {
 	h := &p.heal
-	if h.collecting && p.ticks-h.begun < h.timeout || !m.mayHeal() || p.damage.reason != "" || !m.allAnswer(p) {
+	if h.collecting && p.ticks-h.begun < h.timeout || !m.cfg.AutoRepair || p.damage.reason != "" || !m.allAnswer(p) {
 		return
 	}
 	if m.checkConsistency(p, func(error) {}) != nil {
@@ -311,7 +307,7 @@ func (m *RaftMachine) takeVerdict(p *peer, v storemsg.Healing) {
 	if p.check.Index != v.Index || p.damage.reason != "" || h.order != nil {
 		return
 	}
-	if v.Step == storemsg.NoMajority || !m.mayHeal() {
+	if v.Step == storemsg.NoMajority || !m.cfg.AutoRepair {
 		outcome := consistency.Unrepaired
 		if v.Step == storemsg.NoMajority {
 			outcome = consistency.NoMajority
@@ -334,7 +330,7 @@ func (m *RaftMachine) handleRebuildPermit(mail rebuildPermit) {
 	h := &p.heal
 	v := h.order
 	h.order, h.hasPermit = nil, true
-	if v.Term != p.term() || v.Index != p.check.Index || p.damage.reason != "" || !m.mayHeal() {
+	if v.Term != p.term() || v.Index != p.check.Index || p.damage.reason != "" || !m.cfg.AutoRepair {
 		m.releasePermit(p) // the replica repeats its report
 		return
 	}

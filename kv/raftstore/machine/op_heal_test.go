@@ -10,15 +10,12 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 	"github.com/shoal-kv/shoal/proto/consistency"
-	"github.com/shoal-kv/shoal/proto/feature"
-	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // healingRig returns store 1, which may rebuild replicas by itself.
 func healingRig(t *testing.T, r *metapb.Region) *rig {
 	g := newRig(t, r)
 	g.raft.cfg.AutoRepair = true
-	g.run(ClusterLevel{registration.Cluster{Known: feature.Healing.Level}})
 	return g
 }
 
@@ -29,7 +26,7 @@ func (g *rig) step(from uint64, h storemsg.Healing) Mail {
 		RegionId: 1, FromPeer: &metapb.Peer{Id: from, StoreId: from - 10}, ToPeer: &metapb.Peer{Id: 11, StoreId: 1},
 		RegionEpoch: threeRegion().RegionEpoch,
 	}
-	h.Put(msg, g.raft.cluster)
+	h.Put(msg)
 	return Step{msg}
 }
 
@@ -169,7 +166,6 @@ func wrongFollower(t *testing.T) *rig {
 	p := g.raft.peers[1]
 	p.damage = damage{}
 	g.raft.cfg.AutoRepair = true
-	g.run(ClusterLevel{registration.Cluster{Known: feature.Healing.Level}})
 	g.outcomes()
 	g.steps()
 	p.check = HashCheck{LeaderIndex: log[1].Index, LeaderHash: 5}
@@ -229,23 +225,15 @@ func TestASnapshotWithoutAVerdictIsNoRebuild(t *testing.T) {
 	require.Equal(t, []consistency.Outcome{consistency.Overwritten}, g.outcomes())
 }
 
-// An administrator can switch this off. Then the difference is only reported, also in a cluster with stores
-// of earlier releases.
+// An administrator can switch this off. Then the difference is only reported.
 func TestHealingCanBeOff(t *testing.T) {
-	for name, off := range map[string]func(*rig){
-		"by an administrator": func(g *rig) { g.raft.cfg.AutoRepair = false },
-		"by an earlier store": func(g *rig) { g.run(ClusterLevel{registration.Cluster{Known: 3}}) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			g := wrongFollower(t)
-			off(g)
-			g.run(g.step(12, storemsg.Healing{Step: storemsg.Rebuild, Index: g.raft.peers[1].check.Index}))
-			require.Empty(t, g.raft.peers[1].damage.reason)
-			require.Equal(t, []consistency.Outcome{consistency.Unrepaired}, g.outcomes())
-			require.Empty(t, g.steps())
-			require.False(t, g.raft.peers[1].heal.busy(nil))
-		})
-	}
+	g := wrongFollower(t)
+	g.raft.cfg.AutoRepair = false
+	g.run(g.step(12, storemsg.Healing{Step: storemsg.Rebuild, Index: g.raft.peers[1].check.Index}))
+	require.Empty(t, g.raft.peers[1].damage.reason)
+	require.Equal(t, []consistency.Outcome{consistency.Unrepaired}, g.outcomes())
+	require.Empty(t, g.steps())
+	require.False(t, g.raft.peers[1].heal.busy(nil))
 }
 
 // A difference that no leader resolves is reported again and again, with growing pauses, until the next

@@ -10,8 +10,6 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
-	"github.com/shoal-kv/shoal/proto/feature"
-	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // S21: a store detects, once for all regions, which stores are silent and which have restarted.
@@ -25,10 +23,9 @@ func TestStoresWatchOverEachOther(t *testing.T) {
 	m, err := NewStoreMachine(1, StoreState{Regions: []Restored{{Region: region, PeerID: 1}}})
 	require.NoError(t, err)
 	m.WatchStores(cfg)
-	known := registration.Cluster{Known: feature.StoreMessages.Level}
 	sign := func(life uint64) []Addressed {
 		msg := &raft_serverpb.RaftMessage{FromPeer: &metapb.Peer{StoreId: 2}, ToPeer: &metapb.Peer{StoreId: 1}}
-		storemsg.Liveness{BootID: life}.Put(msg, known)
+		storemsg.Liveness{BootID: life}.Put(msg)
 		return m.Handle([]Mail{Step{msg}}, 0).Mail
 	}
 	require.Equal(t, []Addressed{{All: true, Mail: storeAlive{2, 40}}}, sign(40))
@@ -36,10 +33,7 @@ func TestStoresWatchOverEachOther(t *testing.T) {
 	require.Equal(t, []Addressed{{All: true, Mail: storeAlive{2, 41}}}, sign(41), "started again")
 	var told []Addressed
 	signs := make(map[raft_serverpb.ExtraMessageType]int)
-	for i := range 2 * cfg.ElectionTicks {
-		if i == cfg.ElectionTicks {
-			m.Handle([]Mail{ClusterLevel{known}}, 0)
-		}
+	for range 2 * cfg.ElectionTicks {
 		round := m.Handle([]Mail{Tick{}}, 0)
 		told = append(told, round.Mail...)
 		for _, msg := range round.Send {
@@ -48,8 +42,8 @@ func TestStoresWatchOverEachOther(t *testing.T) {
 	}
 	require.Equal(t, []Addressed{{All: true, Mail: storeSilent{2}}}, told, "silence is told once")
 	require.Equal(t, map[raft_serverpb.ExtraMessageType]int{
-		raft_serverpb.ExtraMessageType_MsgRegionWakeUp: livenessPerTimeout, storemsg.TypeLiveness: livenessPerTimeout,
-	}, signs, "this store says that it lives, however silent the other is, and in the form that all stores know")
+		storemsg.TypeLiveness: 2 * livenessPerTimeout,
+	}, signs, "this store says that it lives, however silent the other is")
 	require.Equal(t, []Addressed{{All: true, Mail: storeAlive{2, 41}}}, sign(41))
 }
 

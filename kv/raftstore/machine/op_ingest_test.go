@@ -11,12 +11,8 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/region"
-	"github.com/shoal-kv/shoal/proto/registration"
 )
-
-var latest = ClusterLevel{registration.Cluster{Known: feature.Latest, Finished: feature.Latest}}
 
 func ingestAt(epoch *metapb.RegionEpoch, done func(error)) Mail {
 	return Admin{&AdminRequest{
@@ -30,12 +26,8 @@ func TestIngestChangesTheVersion(t *testing.T) {
 	g := newRig(t, threeRegion())
 	g.found = apply.Present
 	g.lead()
-	var off *FeatureOffError
 	old := threeRegion().RegionEpoch
-	g.run(ingestAt(old, func(err error) { require.ErrorAs(t, err, &off) }))
-	require.NotNil(t, off, "an earlier build could not apply it")
 
-	g.run(latest)
 	results := make([]error, 3)
 	ended := func(i int) func(error) { return func(err error) { results[i] = err } }
 	g.run(ingestAt(old, ended(0)), g.put("k", 1, ended(1)))
@@ -57,7 +49,6 @@ func TestAPeerWithoutTheTable(t *testing.T) {
 	g := newRig(t, threeRegion())
 	g.found = apply.Missing
 	g.lead()
-	g.run(latest)
 	applied := g.views[1].Log.Applied
 	var results []error
 	ended := func(err error) { results = append(results, err) }

@@ -117,7 +117,7 @@ func (m *RaftMachine) handleMergeBegin(mail apply.MergeBegin) {
 
 // proposeAdmin appends a change of the region; done is called when it is applied.
 func (m *RaftMachine) proposeAdmin(p *peer, cmd entry.Part, done func(error)) error {
-	if err := m.propose(p, cmd); err != nil {
+	if err := p.node.Propose(entry.Encode(cmd)); err != nil {
 		return errors.Annotatef(err, "region %d: cannot propose %s now", p.regionID, cmd.Kind)
 	}
 	m.awaitAdmin(p, cmd.Kind, done)

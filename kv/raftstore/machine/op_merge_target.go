@@ -38,7 +38,7 @@ func (m *RaftMachine) handleMergeCall(mail apply.MergeCall) {
 		msg := &raft_serverpb.RaftMessage{
 			RegionId: p.regionID, FromPeer: p.self(m.cfg.StoreID), ToPeer: lead, RegionEpoch: mail.Expected.RegionEpoch,
 		}
-		storemsg.CommitMerge(body).Put(msg, m.cluster)
+		storemsg.CommitMerge(body).Put(msg)
 		m.effects.Send = append(m.effects.Send, msg)
 	}
 	m.markDirty(p)

@@ -15,9 +15,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/rules"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/region"
-	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // twoRegions returns two adjacent regions: region 1 has the keys before m, region 2 those from m on. Their
@@ -262,9 +260,6 @@ func TestTheCallForAMergeIsPassedOn(t *testing.T) {
 		require.Empty(t, from.Handle([]Mail{call}, 1).Send, "nobody leads the target: the source calls again")
 		from.Handle([]Mail{Step{message(2, 22, 21, eraftpb.MessageType_MsgHeartbeat, 1)}}, 2)
 		round := from.Handle([]Mail{call}, 3)
-		require.Equal(t, raft_serverpb.ExtraMessageType_MsgWantRollbackMerge, round.Send[0].ExtraMsg.Type,
-			"some store may not know the later type")
-		round = from.Handle([]Mail{ClusterLevel{registration.Cluster{Known: feature.StoreMessages.Level}}, call}, 3)
 		require.Len(t, round.Send, 1)
 		require.Equal(t, storemsg.TypeCommitMerge, round.Send[0].ExtraMsg.Type)
 		require.Equal(t, uint64(22), round.Send[0].ToPeer.Id)

@@ -128,7 +128,6 @@ func TestARecoveryGivesALoadUpOnlyWhenTold(t *testing.T) {
 func TestALeaderGivesALoadUp(t *testing.T) {
 	g := newRig(t, threeRegion())
 	g.lead()
-	g.run(latest)
 	require.ErrorContains(t, g.force(1, true)[0], "it has not lost its majority")
 	g.found = apply.Missing
 	g.run(ingestAt(threeRegion().RegionEpoch, func(error) {}))

@@ -155,7 +155,7 @@ func (m *RaftMachine) proposeSplit(p *peer, op Split, done func(error)) error {
 		Kind: entry.Split, Epoch: entry.EpochOf(p.region.RegionEpoch),
 		Body: entry.EncodeSplit(parts),
 	}
-	if err := m.propose(p, cmd); err != nil {
+	if err := p.node.Propose(entry.Encode(cmd)); err != nil {
 		return errors.Annotatef(err, "region %d: cannot split now", p.regionID)
 	}
 	m.awaitAdmin(p, entry.Split, func(err error) {

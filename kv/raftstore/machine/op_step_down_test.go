@@ -6,8 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/proto/feature"
-	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/raft"
 )
 
@@ -28,7 +26,6 @@ func newNeighbours(t *testing.T) neighbours {
 	cfg := testConfig(3)
 	cfg.HibernateTicks = 10
 	third.WatchStores(cfg)
-	third.cluster = registration.Cluster{Known: feature.Latest}
 	return neighbours{g, third}
 }
 

@@ -146,7 +146,7 @@ func (m *RaftMachine) tickLeases() {
 	if s.wanted {
 		many -= many / 4 // otherwise a single region that hibernates and wakes would end and begin all leases
 	}
-	s.wanted = m.hasPairLeases() && m.sendsBundles() && len(m.awake) >= many
+	s.wanted = m.hasPairLeases() && m.cfg.Bundles && len(m.awake) >= many
 	kept := s.grantors[:0]
 	for _, g := range s.grantors {
 		needed := s.wanted && m.ticks-g.usedAt < rareTimeouts*m.spanTicks()

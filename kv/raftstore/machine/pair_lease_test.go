@@ -10,13 +10,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
-	"github.com/shoal-kv/shoal/proto/feature"
-	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // newPairedTrio returns stores whose regions are covered by pair leases.
 func newPairedTrio(t *testing.T, regions uint64) trio {
-	stores := newTrio(t, regions, feature.Bundles.Level)
+	stores := newTrio(t, regions)
 	for _, g := range stores {
 		g.raft.cfg.ManyAwake = int(regions)
 	}
@@ -150,7 +148,7 @@ func TestAGrantForAnEarlierStartIsIgnored(t *testing.T) {
 	s := newPair(t)
 	request := s.request()
 	earlier := storemsg.LeaseRequest{Session: s.leader.raft.session(), SentAt: 1 << 40}
-	storemsg.Bundle{Request: earlier}.Put(request, registration.Cluster{})
+	storemsg.Bundle{Request: earlier}.Put(request)
 	s.leader.raft.cfg.Seed++
 	s.leader.run(Step{s.answer(request)})
 	s.wait(700)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/raft"
 )
@@ -18,7 +17,7 @@ const rareInterval = rareTimeouts * 10
 
 // newRareTrio returns stores with just enough regions for rare ticks.
 func newRareTrio(t *testing.T) trio {
-	stores := newTrio(t, rareTimeouts, feature.Bundles.Level)
+	stores := newTrio(t, rareTimeouts)
 	for _, g := range stores {
 		g.raft.cfg.ManyAwake = 1
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
-	"github.com/shoal-kv/shoal/proto/feature"
 )
 
 func (g *rig) tickShortOfCPU() {
@@ -43,10 +42,10 @@ func TestCoveredPeersSkipTicks(t *testing.T) {
 		change func(*RaftMachine)
 		ticks  int
 	}{
-		"many awake peers":   {func(*RaftMachine) {}, 4},
-		"slightly fewer":     {func(m *RaftMachine) { m.cfg.ManyAwake++ }, 4},
-		"few awake peers":    {func(m *RaftMachine) { m.cfg.ManyAwake *= 2 }, 40},
-		"an earlier release": {func(m *RaftMachine) { m.cluster.Known-- }, 40},
+		"many awake peers": {func(*RaftMachine) {}, 4},
+		"slightly fewer":   {func(m *RaftMachine) { m.cfg.ManyAwake++ }, 4},
+		"few awake peers":  {func(m *RaftMachine) { m.cfg.ManyAwake *= 2 }, 40},
+		"no bundles":       {func(m *RaftMachine) { m.cfg.Bundles = false }, 40},
 	} {
 		stores := newPairedTrio(t, 3)
 		for _, g := range stores {
@@ -56,7 +55,7 @@ func TestCoveredPeersSkipTicks(t *testing.T) {
 		leader := stores.leaderOf(1)
 		tick := func() {
 			for _, m := range stores.ticks(1) {
-				require.Equal(t, name != "an earlier release", storemsg.IsBundle(m), "%s: %v", name, m)
+				require.Equal(t, name != "no bundles", storemsg.IsBundle(m), "%s: %v", name, m)
 			}
 			require.True(t, leader.views[1].HasLease(leader.now+400), name)
 		}
@@ -125,7 +124,7 @@ func ticksUntilCampaign(follower *rig) int {
 
 // The election timeout counts from the last request for the pair lease, as it would from a heartbeat.
 func TestSkippedTicksDoNotChangeTheTimeOfAnElection(t *testing.T) {
-	want := ticksUntilCampaign(newTrio(t, 1, feature.Bundles.Level).followerAfterHeartbeat())
+	want := ticksUntilCampaign(newTrio(t, 1).followerAfterHeartbeat())
 	for requests := range 5 {
 		stores := newPairedTrio(t, 1)
 		follower := stores.followerAfterHeartbeat()

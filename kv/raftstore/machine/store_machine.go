@@ -9,7 +9,6 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/rules"
 	"github.com/shoal-kv/shoal/proto/region"
-	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // StoreMachine owns what belongs to the whole store: the ranges of its regions, the peers that exist, are
@@ -33,10 +32,7 @@ type StoreMachine struct {
 	rebuilds       rebuilds
 	// liveness is nil before WatchStores.
 	liveness *liveness
-	// cluster is the last cluster level that the scheduler has reported, and level the last data level that this
-	// machine has requested to write (upgrade.go).
-	cluster registration.Cluster
-	level   uint32
+	level    uint32
 }
 
 // StoreState is the state that a store restores from disk.

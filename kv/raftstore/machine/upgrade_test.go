@@ -5,7 +5,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/kv/raftstore/entry"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
@@ -17,13 +16,4 @@ func TestTheWayBackIsClosedWhenTheUpgradeIsFinished(t *testing.T) {
 	require.Empty(t, tell(registration.Cluster{Known: 1}))
 	require.Equal(t, []Job{RaiseDataLevel{1}}, tell(registration.Cluster{Known: 1, Finished: 1}))
 	require.Empty(t, tell(registration.Cluster{Known: 1, Finished: 1}))
-}
-
-// An entry that some store could not apply is not proposed.
-func TestACommandWaitsForItsFeature(t *testing.T) {
-	g := newRig(t, threeRegion())
-	require.NoError(t, g.raft.mayPropose(1, entry.Split), "any store can apply what was released first")
-	needs, known := entry.Kind(200).Needs()
-	require.False(t, known)
-	require.Zero(t, needs)
 }

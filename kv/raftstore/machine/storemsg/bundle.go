@@ -6,7 +6,6 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
-	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/raft"
 )
 
@@ -14,8 +13,7 @@ import (
 const MaxBundle = 1024
 
 // Bundle contains the heartbeats of many regions for one store, and the responses to that store's heartbeats
-// (bundles.go in package machine). It belongs to no region, so its region is 0. It has no form for earlier
-// builds: it is sent only if feature.Bundles is on.
+// (bundles.go in package machine). It belongs to no region, so its region is 0.
 //
 // Its encoding consists of varints: the numbers of heartbeats and of responses, the fields of each, and the
 // fields of the request and the grant, unless both are zero. A later release can append more after these,
@@ -62,7 +60,7 @@ func IsBundle(m *raft_serverpb.RaftMessage) bool { return m.ExtraMsg.GetType() =
 func (b Bundle) Len() int { return len(b.Heartbeats) + len(b.Responses) }
 
 // Put implements Message.
-func (b Bundle) Put(m *raft_serverpb.RaftMessage, _ registration.Cluster) {
+func (b Bundle) Put(m *raft_serverpb.RaftMessage) {
 	const usualSize = 28
 	out := appendNumbers(make([]byte, 0, usualSize*b.Len()), uint64(len(b.Heartbeats)), uint64(len(b.Responses)))
 	for _, h := range b.Heartbeats {

@@ -6,7 +6,6 @@ import (
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/raft"
 )
 
@@ -24,7 +23,7 @@ func bundle() Bundle {
 // Stores of other releases read these bytes, so they must not change.
 func TestTheEncodingOfABundle(t *testing.T) {
 	var m raft_serverpb.RaftMessage
-	bundle().Put(&m, registration.Cluster{})
+	bundle().Put(&m)
 	require.EqualValues(t, 1_000_004, m.ExtraMsg.Type)
 	whole := m.ExtraCtx
 	regions := []byte{1, 1, 1, 2, 3, 4, 5, 6, 7, 8, 11, 12, 13, 14, 15, 16, 17, 0xac, 2, 2}
@@ -49,7 +48,7 @@ func TestTheEncodingOfABundle(t *testing.T) {
 func TestABundleHasALimit(t *testing.T) {
 	var m raft_serverpb.RaftMessage
 	large := Bundle{Heartbeats: make([]Heartbeat, MaxBundle), Responses: make([]HeartbeatResponse, 1)}
-	large.Put(&m, registration.Cluster{})
+	large.Put(&m)
 	_, err := Decode(&m)
 	require.ErrorContains(t, err, "the limit is 1024")
 }

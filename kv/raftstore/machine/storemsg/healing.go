@@ -7,11 +7,10 @@ import (
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
 	"github.com/shoal-kv/shoal/proto/consistency"
-	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // Healing is a step of the comparison that finds and rebuilds a wrong replica (op_heal.go in package
-// machine). It has no form for earlier builds: it is sent only if feature.Healing is on.
+// machine).
 type Healing struct {
 	Step HealingStep `json:"step"`
 	// Term is the leader's term. A message of another term has no effect.
@@ -56,7 +55,7 @@ const (
 )
 
 // Put implements Message.
-func (h Healing) Put(m *raft_serverpb.RaftMessage, _ registration.Cluster) {
+func (h Healing) Put(m *raft_serverpb.RaftMessage) {
 	b, err := json.Marshal(h)
 	if err != nil {
 		panic(err) // only numbers, booleans and bytes, which always encode

@@ -1,11 +1,10 @@
 // Package storemsg (internal) contains the messages between stores for which kvproto has no type.
 //
 // Such a message is a RaftMessage whose ExtraMsg has one of the types below, and whose ExtraCtx is the
-// content. Region, epoch and peers mean the same as in every other message. A build that does not know the
-// type ignores the message. So Put uses these types only when every store knows them (feature.StoreMessages).
-// Until then it writes the form that release 0.1.0 reads, with types and fields that kvproto has for other
-// purposes. Decode reads both forms. The values of the types are far above those of kvproto, which begin with
-// 0.
+// content. Region, epoch and peers mean the same as in every other message.
+//
+// A store of release 0.7.0 sends Liveness and CommitMerge in another form until it has learned the cluster's
+// level, with types that kvproto has for other purposes. Decode reads that form too.
 package storemsg
 
 import (
@@ -15,8 +14,6 @@ import (
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
-	"github.com/shoal-kv/shoal/proto/feature"
-	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // The types are far above those of kvproto, which are numbered from 0, so that later types of kvproto do not
@@ -39,15 +36,15 @@ var ErrMalformed = errors.New("malformed message between stores")
 
 // Message is a Liveness, a CommitMerge, a Healing or a Bundle.
 type Message interface {
-	// Put writes the message into m, in a form that every store of the cluster can read.
-	Put(m *raft_serverpb.RaftMessage, c registration.Cluster)
+	// Put writes the message into m.
+	Put(m *raft_serverpb.RaftMessage)
 }
 
 // Liveness informs a store that the sender is alive. It belongs to no region, so its region is 0. BootID is
 // never 0.
 type Liveness struct {
 	BootID uint64
-	// Condition follows the boot ID, where earlier builds ignore it. It is zero from them.
+	// Condition follows the boot ID, unless it is zero.
 	Condition
 }
 
@@ -84,21 +81,14 @@ func decodeCondition(b []byte) Condition {
 type CommitMerge entry.CommitMergeBody
 
 // Put implements Message.
-func (l Liveness) Put(m *raft_serverpb.RaftMessage, c registration.Cluster) {
-	m.ExtraMsg, m.ExtraCtx = &raft_serverpb.ExtraMessage{Index: l.BootID}, nil
-	if feature.StoreMessages.On(c) {
-		m.ExtraMsg = &raft_serverpb.ExtraMessage{Type: TypeLiveness}
-		m.ExtraCtx = binary.AppendUvarint(nil, l.BootID)
-	}
-	m.ExtraCtx = l.appendTo(m.ExtraCtx)
+func (l Liveness) Put(m *raft_serverpb.RaftMessage) {
+	m.ExtraMsg = &raft_serverpb.ExtraMessage{Type: TypeLiveness}
+	m.ExtraCtx = l.appendTo(binary.AppendUvarint(nil, l.BootID))
 }
 
 // Put implements Message.
-func (b CommitMerge) Put(m *raft_serverpb.RaftMessage, c registration.Cluster) {
-	m.ExtraMsg = &raft_serverpb.ExtraMessage{Type: raft_serverpb.ExtraMessageType_MsgWantRollbackMerge}
-	if feature.StoreMessages.On(c) {
-		m.ExtraMsg.Type = TypeCommitMerge
-	}
+func (b CommitMerge) Put(m *raft_serverpb.RaftMessage) {
+	m.ExtraMsg = &raft_serverpb.ExtraMessage{Type: TypeCommitMerge}
 	m.ExtraCtx = entry.EncodeCommitMerge(entry.CommitMergeBody(b))
 }
 

@@ -9,7 +9,6 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
 	"github.com/shoal-kv/shoal/proto/consistency"
-	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 func source() *metapb.Region {
@@ -19,33 +18,26 @@ func source() *metapb.Region {
 	}
 }
 
-// While a store does not know the types, messages have the form of release 0.1.0, which must not change.
-// Both forms can always be read.
-func TestTheClustersLevelDecidesTheForm(t *testing.T) {
+// Both forms are read: the present one, and the one that release 0.7.0 sends before it knows the level.
+func TestBothFormsAreRead(t *testing.T) {
 	merge := CommitMerge{Index: 9, Declined: true, Source: source()}
-	body := entry.EncodeCommitMerge(entry.CommitMergeBody(merge))
 	for _, c := range []struct {
-		own       Message
-		regionID  uint64
-		released  raft_serverpb.RaftMessage
-		knownType raft_serverpb.ExtraMessageType
+		own   Message
+		early raft_serverpb.RaftMessage
+		kind  raft_serverpb.ExtraMessageType
 	}{
-		{Liveness{BootID: 1<<63 | 5}, 0, raft_serverpb.RaftMessage{
+		{Liveness{BootID: 1<<63 | 5}, raft_serverpb.RaftMessage{
 			ExtraMsg: &raft_serverpb.ExtraMessage{Index: 1<<63 | 5},
 		}, 1_000_001},
-		{merge, 2, raft_serverpb.RaftMessage{
-			RegionId: 2, ExtraCtx: body,
+		{merge, raft_serverpb.RaftMessage{
+			RegionId: 2, ExtraCtx: entry.EncodeCommitMerge(entry.CommitMergeBody(merge)),
 			ExtraMsg: &raft_serverpb.ExtraMessage{Type: raft_serverpb.ExtraMessageType_MsgWantRollbackMerge},
 		}, 1_000_002},
 	} {
-		for _, cluster := range []registration.Cluster{{}, {Known: 1, Finished: 1}, {Known: 2, Finished: 1}, {Known: 3}} {
-			m := raft_serverpb.RaftMessage{RegionId: c.regionID}
-			c.own.Put(&m, cluster)
-			if cluster.Known < 2 {
-				require.Equal(t, c.released, m, "%+v", cluster)
-			} else {
-				require.Equal(t, &raft_serverpb.ExtraMessage{Type: c.knownType}, m.ExtraMsg, "%+v", cluster)
-			}
+		present := raft_serverpb.RaftMessage{RegionId: c.early.RegionId}
+		c.own.Put(&present)
+		require.Equal(t, &raft_serverpb.ExtraMessage{Type: c.kind}, present.ExtraMsg)
+		for _, m := range []raft_serverpb.RaftMessage{present, c.early} {
 			sent, err := m.Marshal()
 			require.NoError(t, err)
 			var received raft_serverpb.RaftMessage
@@ -67,7 +59,7 @@ func healing() Healing {
 
 func TestHealing(t *testing.T) {
 	var m raft_serverpb.RaftMessage
-	healing().Put(&m, registration.Cluster{})
+	healing().Put(&m)
 	own, err := Decode(&m)
 	require.NoError(t, err)
 	require.Equal(t, healing(), own)
@@ -101,16 +93,14 @@ func TestDecodeRefuses(t *testing.T) {
 	}
 }
 
-// FuzzDecode checks that every input is rejected, or is a message that both forms preserve.
+// FuzzDecode checks that every input is rejected, or is a message that Put preserves.
 func FuzzDecode(f *testing.F) {
 	for _, own := range []Message{
 		Liveness{BootID: 5}, Liveness{5, Condition{7, true}}, CommitMerge{Index: 9, Source: source()}, healing(), bundle(),
 	} {
-		for _, known := range []uint32{1, 2} {
-			var m raft_serverpb.RaftMessage
-			own.Put(&m, registration.Cluster{Known: known})
-			f.Add(int32(m.ExtraMsg.Type), m.ExtraMsg.Index, m.ExtraCtx)
-		}
+		var m raft_serverpb.RaftMessage
+		own.Put(&m)
+		f.Add(int32(m.ExtraMsg.Type), m.ExtraMsg.Index, m.ExtraCtx)
 	}
 	f.Fuzz(func(t *testing.T, kind int32, index uint64, content []byte) {
 		own, err := Decode(&raft_serverpb.RaftMessage{ExtraCtx: content, ExtraMsg: &raft_serverpb.ExtraMessage{
@@ -119,12 +109,10 @@ func FuzzDecode(f *testing.F) {
 		if err != nil || own == nil {
 			return
 		}
-		for _, known := range []uint32{1, 2} {
-			var m raft_serverpb.RaftMessage
-			own.Put(&m, registration.Cluster{Known: known})
-			again, err := Decode(&m)
-			require.NoError(t, err)
-			require.Equal(t, own, again)
-		}
+		var m raft_serverpb.RaftMessage
+		own.Put(&m)
+		again, err := Decode(&m)
+		require.NoError(t, err)
+		require.Equal(t, own, again)
 	})
 }
