@@ -48,7 +48,6 @@ func (r *Raft) maybeSendAppend(to uint64, pr *Progress, sendIfEmpty bool) bool {
 	if pr == nil {
 		return false
 	}
-	pr.deferredBytes = 0 // even if it is paused: its acknowledgements must then send the remaining entries
 	if pr.paused() {
 		return false
 	}
@@ -128,7 +127,7 @@ func (r *Raft) handleAppendResponse(m eraftpb.Message, pr *Progress) {
 	news := pr.maybeUpdate(m.Index)
 	r.ackReplicate(m.Index, pr)
 	advanced := news && r.advanceCommit()
-	for pr.deferredBytes == 0 && r.maybeSendAppend(m.From, pr, false) {
+	for r.maybeSendAppend(m.From, pr, false) {
 		wasPaused = false
 	}
 	// While this follower was paused, the leader may have sent the new commit index to the others only.

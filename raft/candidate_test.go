@@ -215,3 +215,18 @@ func TestAPreCandidateWithABetterLogAsksAgain(t *testing.T) {
 	require.Len(t, sent, 2)
 	require.Equal(t, eraftpb.MessageType_MsgRequestPreVote, sent[1].MsgType)
 }
+
+// A follower that lacks entries cannot win. If its timeout is the first one, the election must not wait for
+// that of the other follower.
+func TestAFollowerWithABetterLogCampaignsSooner(t *testing.T) {
+	for silence, want := range map[int]StateType{9: StateFollower, 10: StatePreCandidate} {
+		rn := newFollowerOfTerm2(t)
+		rn.Raft.clock.electionTimeout = 19
+		for range silence {
+			rn.Tick()
+		}
+		step(t, rn, eraftpb.Message{MsgType: eraftpb.MessageType_MsgRequestPreVote, From: 3, Term: 3, Index: 1, LogTerm: 1})
+		rn.Tick()
+		require.Equal(t, want, rn.Raft.State, "after %d ticks without a leader", silence)
+	}
+}

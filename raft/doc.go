@@ -45,7 +45,7 @@
 //	raft.go                             the state of all roles, and the handling of terms
 //	follower.go, candidate.go, leader.go
 //	                                    what each role does with a message
-//	append.go, progress.go, thrifty.go  replication
+//	append.go, progress.go              replication
 //	log.go, log_window.go, memory.go    the log, and the part of it that is in memory
 //	membership.go, removal.go           membership changes
 //	snapshot.go, readonly.go, transfer.go

@@ -49,10 +49,8 @@ type Progress struct {
 	// requested is the minimum index of the snapshot that the member has requested and that is not sent yet.
 	requested uint64
 	// loading is true while Storage loads the next entries or creates a snapshot.
-	loading bool
-	// deferredBytes is the size of the entries that the leader does not send yet (thrifty.go).
-	deferredBytes uint64
-	inflight      inflight
+	loading  bool
+	inflight inflight
 }
 
 func (pr *Progress) String() string {
@@ -76,7 +74,7 @@ func (pr *Progress) String() string {
 
 func (pr *Progress) become(s ProgressState) {
 	pr.State = s
-	pr.PendingSnapshot, pr.deferredBytes = 0, 0
+	pr.PendingSnapshot = 0
 	pr.probing, pr.loading = false, false
 	pr.inflight.reset()
 }

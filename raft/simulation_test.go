@@ -254,9 +254,7 @@ func (s *simulation) input(n *rafttest.Node) {
 		s.changeMembers(n)
 	case leads:
 		s.proposals++
-		// Two thirds of the proposals are deferred for the nodes 1 and 2, or 2 and 3.
-		deferred := [][]uint64{nil, {1, 2}, {2, 3}}[s.proposals%3]
-		_ = n.ProposeDeferring([]byte(fmt.Sprint(s.proposals)), deferred)
+		_ = n.Propose([]byte(fmt.Sprint(s.proposals)))
 	}
 }
 

@@ -86,52 +86,39 @@ var leaseBugs = []bug{
 		broken: `	response, ok`,
 	},
 	{
-		name: "pair-lease-holds-no-vote", pitfall: "R17", file: "kv/raftstore/machine/pair_hold.go",
-		old:    `p.node.ExtendHold(uint64(min(c.limit, c.hold.until)))`,
+		name: "pair-lease-holds-no-vote", pitfall: "R17", file: "kv/raftstore/machine/pair_lease.go",
+		old:    `p.node.ExtendHold(uint64(c.Until()))`,
 		broken: `p.node.ExtendHold(0)`,
 	},
 	{
-		name: "pair-lease-without-a-span", pitfall: "R17", file: "kv/raftstore/machine/pair_lease.go",
+		name: "pair-lease-without-a-duration", pitfall: "R17", file: "kv/raftstore/machine/pairlease/extension.go",
 		old:    `return min(f.limit, f.lease.until())`,
 		broken: `return f.lease.until()`,
 	},
 	{
-		name: "pair-lease-with-a-longer-span-than-its-hold", pitfall: "R17", file: "kv/raftstore/machine/bundles.go",
-		old:    `limit: m.now + hold.span`,
-		broken: `limit: m.now + m.usualSpan()`,
-	},
-	{
-		name: "pair-lease-with-a-new-span-in-the-same-epoch", pitfall: "R17", file: "kv/raftstore/machine/pair_hold.go",
-		old: `	h, span := m.holds.byStore[storeID], m.usualSpan()*Instant(m.timeoutsPerTick())`,
-		broken: `	h, span := m.holds.byStore[storeID], m.usualSpan()*Instant(m.timeoutsPerTick())
-	if h != nil {
-		h.span = span
-	}`,
-	},
-	{
-		name: "pair-lease-renewed-after-a-gap", pitfall: "R17", file: "kv/raftstore/machine/pair_hold.go",
-		old:    `h == nil || h.hasExpired(m.now) ||`,
+		name: "pair-lease-renewed-after-a-gap", pitfall: "R17", file: "kv/raftstore/machine/pairlease/grantor.go",
+		old:    `h == nil || h.hasExpired(now) ||`,
 		broken: `h == nil ||`,
 		also: &bug{
-			file:   "kv/raftstore/machine/pair_lease.go",
-			old:    `(!needed || m.now >= g.lease.until())`,
+			file:   "kv/raftstore/machine/pairlease/requester.go",
+			old:    `(!needed || now >= l.until())`,
 			broken: `!needed`,
 			also: &bug{
-				file:   "kv/raftstore/machine/pair_hold.go",
-				old:    "case h.hasExpired(m.now):\n\t\t\tm.endHold(storeID)",
-				broken: "case h.hasExpired(m.now):\n\t\t\tm.tickAll = storeID > 0",
+				file:   "kv/raftstore/machine/pairlease/grantor.go",
+				old:    "case h.hasExpired(now):\n\t\t\tg.end(to)",
+				broken: "case h.hasExpired(now):\n\t\t\tg.changed = to.StoreID > 0",
 			},
 		},
 	},
 	{
-		name: "pair-lease-of-any-epoch", pitfall: "R17", file: "kv/raftstore/machine/pair_lease.go",
-		old:    `g.lease == nil || g.lease.epoch != grant.Epoch`,
-		broken: `g.lease == nil`,
+		name: "pair-lease-of-any-generation", pitfall: "R17", file: "kv/raftstore/machine/pairlease/requester.go",
+		old:    `l.ended || l.generation != grant.Generation`,
+		broken: `l.ended`,
 	},
 	{
-		name: "pair-lease-from-the-grant", pitfall: "R17", file: "kv/raftstore/machine/pair_lease.go",
-		old:    `int64(sentAt + min(`,
-		broken: `int64(m.now + min(`,
+		name: "pair-lease-from-the-grant", pitfall: "R17", file: "kv/raftstore/machine/bundles.go",
+		old:    `	lease := m.leases.Accept(`,
+		broken: "\tbundle.Grant.SentAt = uint64(m.now)\n\tlease := m.leases.Accept(",
 	},
 	{
 		name: "pair-lease-kept-through-transfer", pitfall: "R17", file: "kv/raftstore/machine/pair_lease.go",
@@ -139,22 +126,22 @@ var leaseBugs = []bug{
 		broken: `!next.IsLeader && p.leading.extension != nil`,
 	},
 	{
-		name: "pair-lease-longer-than-its-grant", pitfall: "R17", file: "kv/raftstore/machine/pair_lease.go",
-		old:    `sentAt + min(Instant(grant.Hold), m.cfg.LeaseDuration)`,
-		broken: `sentAt + 2*min(Instant(grant.Hold), m.cfg.LeaseDuration)`,
+		name: "pair-lease-longer-than-its-grant", pitfall: "R17", file: "kv/raftstore/machine/pairlease/requester.go",
+		old:    `sentAt + min(boottime.Instant(grant.Hold), maxLease)`,
+		broken: `sentAt + 2*min(boottime.Instant(grant.Hold), maxLease)`,
 	},
 	{
-		name: "pair-lease-repeats-an-epoch-after-a-restart", pitfall: "R17", file: "kv/raftstore/machine/pair_hold.go",
-		old:    `epoch: m.uniqueID(m.holds.epochs)`,
-		broken: `epoch: m.holds.epochs`,
+		name: "pair-lease-repeats-a-generation-after-a-restart", pitfall: "R17", file: "kv/raftstore/machine/pairlease/grantor.go",
+		old:    `generation: g.cfg.uniqueID(g.generations)`,
+		broken: `generation: g.generations`,
 	},
 	{
 		name: "pair-lease-kept-through-a-reload", pitfall: "R17", file: "kv/raftstore/machine/op_reload.go",
-		old:    `m.endAllHolds()`,
-		broken: `old.contact.cover = cover{}`,
+		old:    `m.holds.EndAll()`,
+		broken: `_ = old`,
 	},
 	{
-		name: "pair-lease-of-a-minority", pitfall: "R17", file: "kv/raftstore/machine/pair_lease.go",
+		name: "pair-lease-of-a-minority", pitfall: "R17", file: "kv/raftstore/machine/pairlease/extension.go",
 		old:    `held > 0 && held >= e.needed`,
 		broken: `held > 0`,
 	},
@@ -181,13 +168,13 @@ var leaseBugs = []bug{
 		broken: ``,
 	},
 	{
-		name: "pair-lease-released-by-a-later-term", pitfall: "R17", file: "kv/raftstore/machine/pair_hold.go",
+		name: "pair-lease-released-by-a-later-term", pitfall: "R17", file: "kv/raftstore/machine/pair_lease.go",
 		old:    ` && (p.node.Raft.Lead != raft.None || p.node.Raft.Vote != raft.None)`,
 		broken: ``,
 	},
 	{
-		name: "pair-lease-never-released", pitfall: "R17", file: "kv/raftstore/machine/pair_lease.go",
-		old:    `m.leases.sessions++`,
-		broken: `m.leases.sessions = 0`,
+		name: "pair-lease-never-released", pitfall: "R17", file: "kv/raftstore/machine/pairlease/requester.go",
+		old:    `r.sessions++`,
+		broken: `r.sessions = 0`,
 	},
 }

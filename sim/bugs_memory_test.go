@@ -13,33 +13,13 @@ var lazyApplyBugs = []bug{
 	},
 	{
 		name: "delayed-entries-wait-for-ever", pitfall: "S1", file: "kv/raftstore/machine/lazy_apply.go",
-		old:    `due := l.since + interval; m.now < due &&`,
-		broken: `due := m.now + interval; m.now < due &&`,
+		old:    `due := l.since + m.cfg.ApplyDelay; m.now < due &&`,
+		broken: `due := m.now + m.cfg.ApplyDelay; m.now < due &&`,
 	},
 	{
 		name: "delayed-entries-overtaken", pitfall: "S1", file: "kv/raftstore/machine/lazy_apply.go",
 		old:    "func (m *RaftMachine) toApply(p *peer, task apply.Work) {\n	m.applyNow(p)\n",
 		broken: "func (m *RaftMachine) toApply(p *peer, task apply.Work) {\n",
-	},
-	{
-		name: "early-answer-is-not-read", pitfall: "S29", file: "kv/raftstore/machine/view.go",
-		old:    `!before.LacksAnswered && `,
-		broken: ``,
-	},
-	{
-		name: "early-answer-is-shown-late", pitfall: "S29", file: "kv/raftstore/machine/raft_machine.go",
-		old:    ` || old.LacksAnswered != v.LacksAnswered`,
-		broken: ``,
-	},
-	{
-		name: "early-answer-behind-an-unapplied-entry", pitfall: "S29", file: "kv/raftstore/machine/early_answer.go",
-		old:    `entries[0].Index == p.applied.Index+uint64(len(p.unapplied))+1`,
-		broken: `entries[0].Index > p.applied.Index`,
-	},
-	{
-		name: "early-answer-for-any-version", pitfall: "S29", file: "kv/raftstore/machine/early_answer.go",
-		old:    `own.rawVersion != p.region.RegionEpoch.Version`,
-		broken: `own.rawVersion == 0`,
 	},
 	{
 		name: "first-write-to-a-key-wins", pitfall: "S1", file: "kv/raftstore/machine/apply/sorted_batch.go",

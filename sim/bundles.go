@@ -45,16 +45,20 @@ func bundleIn(m *raft_serverpb.RaftMessage) storemsg.Bundle {
 }
 
 // splitBundles replaces each bundle by bundles of one heartbeat or response, so that a filter can drop it.
-func splitBundles(msgs []*raft_serverpb.RaftMessage) (split []*raft_serverpb.RaftMessage) {
+// Without pairLeases, the requests for these are lost.
+func splitBundles(msgs []*raft_serverpb.RaftMessage, pairLeases bool) (split []*raft_serverpb.RaftMessage) {
 	for _, m := range msgs {
 		bundle := bundleIn(m)
-		if bundle.Len() == 0 {
+		if !storemsg.IsBundle(m) {
 			split = append(split, m)
 			continue
 		}
+		if !pairLeases {
+			bundle.Request = storemsg.LeaseRequest{}
+		}
 		add := func(part storemsg.Bundle) {
 			own := *m
-			part.Request, part.Grant = bundle.Request, bundle.Grant
+			part.Request, part.Grant, part.Worker = bundle.Request, bundle.Grant, bundle.Worker
 			part.Put(&own)
 			split = append(split, &own)
 		}

@@ -3,7 +3,6 @@ package sim
 import (
 	"bufio"
 	"math"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,7 +24,7 @@ import (
 //	memory 20000 · cache 1000 · ttl on (values can expire) · txn on (the cluster has transactional data)
 //	keyspaces on                the cluster has keyspaces; merge accepts a key in quotes, with Go's escapes
 //	memorylocks on              leaders keep pessimistic locks only in memory
-//	pairs 1                     awake peers at which pair leases begin; drop and keep let these pass
+//	pairs on                    requests for pair leases arrive; drop and keep let these pass
 //	delay 2                     seconds for which plain writes may wait before they are applied
 //	watch on                    a watcher follows the changes of transactions
 //	own 4                       so many clients run transactions with Shoal's own client
@@ -106,7 +105,6 @@ import (
 //		a store without ticks never campaigns and sends no heartbeats; N ticks at once
 //	hold WORKER X · free WORKER X
 //		raft, log, apply, quick, snapshot: the worker stalls; front: swaps stop between reading and writing
-//	busy X                      X is short of CPU until it stops; with "pairs 1" it answers raw writes early
 //	refuse X · accept X         the store accepts no snapshots, or accepts them again
 //	recover                     the stores that are down are lost permanently: an administrator recovers
 //	                            their regions, until no region needs it
@@ -225,6 +223,8 @@ func configure(cfg *Config, words []string) error {
 		if !on {
 			cfg.Machine.LeaseDuration = 0
 		}
+	case "pairs":
+		cfg.ScriptPairLeases = on
 	case "ttl":
 		cfg.TTL = on
 	case "txn":
@@ -251,8 +251,6 @@ func configure(cfg *Config, words []string) error {
 		cfg.LostAfter = time.Duration(n) * time.Second
 	case "patience":
 		cfg.SnapshotPatience = time.Duration(n) * time.Second
-	case "pairs":
-		cfg.Machine.ManyAwake = int(n)
 	case "delay":
 		cfg.Machine.ApplyDelay = machine.Instant(time.Duration(n) * time.Second)
 	case "sleep":
@@ -422,7 +420,6 @@ var scriptSteps = map[string]struct {
 	"limit":    {1, func(s *script, w []string) (err error) { s.limit, err = time.ParseDuration(w[0]); return err }},
 	"hold":     {2, func(s *script, w []string) error { return s.hold(w, true) }},
 	"free":     {2, func(s *script, w []string) error { return s.hold(w, false) }},
-	"busy":     {1, (*script).busy},
 	"transfer": {1, (*script).transfer},
 	"expect":   {2, (*script).expect},
 	"until":    {2, (*script).untilRole},
@@ -537,18 +534,6 @@ func (s *script) hold(w []string, hold bool) error {
 	return s.each(w[1], func(st *store) {
 		st.stalled[kind] = hold
 		st.pump()
-	})
-}
-
-// highest is a source of random numbers with which no chance is ever taken.
-type highest struct{}
-
-func (highest) Uint64() uint64 { return math.MaxUint64 }
-
-func (s *script) busy(w []string) error {
-	return s.each(w[0], func(st *store) {
-		st.ticker.cpu = rand.New(highest{})
-		st.st.SetShortOfCPU(true)
 	})
 }
 

@@ -27,6 +27,7 @@ func Draw(seed uint64) Config {
 	cfg.Clients = 1 + rng.IntN(12)
 	cfg.Think = pick(rng, 20*time.Millisecond, 50*time.Millisecond, 100*time.Millisecond, 200*time.Millisecond)
 	cfg.Schedulers = pick(world.Stream(seed, "swarm/schedulers"), 1, 3, 3, 5)
+	cfg.RaftWorkers = pick(world.Stream(seed, "swarm/workers"), 1, 2, 3)
 	drawMachine(rng, &cfg)
 	cfg.Limits = drawLimits(rng)
 	cfg.Weather = drawSky(rng)
@@ -143,11 +144,8 @@ func drawMachine(rng *rand.Rand, cfg *Config) {
 	m.LogGC.Count = m.LogGC.Threshold * pick[uint64](rng, 1, 4, 20)
 	m.RegionHeartbeatTicks = pick(rng, 5, 20, 100)
 	m.HibernateTicks = pick(world.Stream(cfg.Seed, "swarm/sleep"), 0, 1, 3, m.ElectionTicks)
-	m.ManyAwake = pick(world.Stream(cfg.Seed, "swarm/cpu"), 0, 1) // 1 enables pair leases, and shortages of CPU
-	m.MinConcurrent = pick(world.Stream(cfg.Seed, "swarm/groups"), 0, 1)
 	m.ApplyDelay = machine.Instant(pick(world.Stream(cfg.Seed, "swarm/apply"), 0, time.Millisecond, 300*time.Millisecond,
 		2*time.Second))
-	m.EarlyPause = machine.Instant(pick(world.Stream(cfg.Seed, "swarm/early"), 0, 0, time.Second))
 	m.Raft = machine.RaftLimits{
 		MaxMemory:     pick[uint64](world.Stream(cfg.Seed, "swarm/memory"), 0, 1<<11, 1<<14, 1<<20),
 		MaxSizePerMsg: pick[uint64](rng, 1, 256, 1<<16), MaxCommittedPerReady: pick[uint64](rng, 1, 256, 1<<16),
@@ -225,8 +223,8 @@ func (c Config) String() string {
 		c.Seed, c.Duration, c.Replicas, c.Stores, c.Schedulers, c.Clients, c.Think, c.Tick, m.HeartbeatTicks, m.ElectionTicks,
 		m.PreVote,
 		time.Duration(m.LeaseDuration))
-	fmt.Fprintf(&b, " gc=%d/%d/%d report=%d sleep=%d awake=%d", m.LogGC.Ticks, m.LogGC.Threshold, m.LogGC.Count,
-		m.RegionHeartbeatTicks, m.HibernateTicks, m.ManyAwake)
+	fmt.Fprintf(&b, " gc=%d/%d/%d report=%d sleep=%d workers=%d", m.LogGC.Ticks, m.LogGC.Threshold, m.LogGC.Count,
+		m.RegionHeartbeatTicks, m.HibernateTicks, c.RaftWorkers)
 	r := &m.Raft
 	fmt.Fprintf(&b, " raft=%d,%d,%d,%d,%d,%d,%d,%d,%d", r.MaxSizePerMsg, r.MaxCommittedPerReady, r.MaxUncommitted,
 		r.MaxInflightBytes, r.MaxInflightMsgs,

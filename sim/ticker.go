@@ -1,8 +1,6 @@
 package sim
 
 import (
-	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/shoal-kv/shoal/kv/raftstore"
@@ -18,12 +16,10 @@ type ticker struct {
 	// missed is set while a tick waits for the worker. stalls counts the faults that stall the worker.
 	missed bool
 	stalls int
-	// cpu draws the ticks at which the store's shortage of CPU begins or ends.
-	cpu *rand.Rand
 }
 
 func (s *store) startTicker() {
-	s.ticker = ticker{due: s.p.Monotonic(), cpu: world.Stream(s.c.cfg.Seed, fmt.Sprintf("cpu/%s/%d", s.p.Name, s.lives))}
+	s.ticker = ticker{due: s.p.Monotonic()}
 	s.awaitTick()
 }
 
@@ -46,10 +42,6 @@ func (s *store) awaitTick() {
 
 func (s *store) tick() {
 	if !s.still {
-		if s.c.cfg.Machine.ManyAwake > 0 && world.Chance(s.ticker.cpu, 0.1) {
-			s.st.SetShortOfCPU(world.Chance(s.ticker.cpu, 0.8))
-			s.st.NoteWave()
-		}
 		s.ended(s.step.Tick())
 		s.pump()
 	}

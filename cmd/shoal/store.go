@@ -60,7 +60,7 @@ func startStore(ctx context.Context, cfg *config.Config, logger *log.Logger,
 	n, err := node.Start(ctx, cfg, scheduler, logger.Logger, registry,
 		node.WithEngine(config.EngineBadger, openBadger), node.WithLogLevel(logger.Level), node.WithRecentLog(logger.Recent),
 		node.WithBuild(version.Hash()), node.WithCores(node.EnsureProcessors()),
-		node.WithOwnProcess(), node.WithSecurity(security))
+		node.WithSecurity(security))
 	if err != nil {
 		scheduler.Close()
 		return nil, err

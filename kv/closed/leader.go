@@ -22,9 +22,8 @@ import (
 //  3. Take a snapshot, and then check which regions the store still leads (raftkv.Storage.Led). A later
 //     leader takes its first timestamp after it was elected, so above this one.
 //  4. Search the snapshot for the lock that limits the timestamp (locks.go).
-//  5. Publish the least of these timestamps with the index that is applied in the snapshot, or with that of
-//     a later raw write that is already acknowledged (S29). Without a lease, ask a majority first whether it
-//     still knows this leader (confirm.go).
+//  5. Publish the least of these timestamps with the index that is applied in the snapshot. Without a lease,
+//     ask a majority first whether it still knows this leader (confirm.go).
 //
 // A lock that is written after the snapshot commits above the timestamp: in two phases, the client gets its
 // commit timestamp when the locks are applied, and all other commits are those of step 2. The same holds for
@@ -256,8 +255,7 @@ func (l *Leader) found(closed []Closed, s *Search, now machine.Instant) []Closed
 			r.held, r.since = true, now
 		}
 	}
-	index := s.led.Applied + s.led.Ahead
-	c := Closed{s.led.Region.Id, s.led.Term, Pair{index, ts, s.led.Region.RegionEpoch.GetVersion()}}
+	c := Closed{s.led.Region.Id, s.led.Term, Pair{s.led.Applied, ts, s.led.Region.RegionEpoch.GetVersion()}}
 	if s.led.Leased || r.ask(c, s.tick, s.led.RegionView) {
 		r.open = false // the pair of an earlier question would be older
 		return append(closed, c)

@@ -62,9 +62,7 @@ func NewReplicas(storeID uint64, view func(regionID uint64) *machine.RegionView)
 	return &Replicas{storeID: storeID, view: view, regions: make(map[uint64]*replica), changed: true}
 }
 
-// Publish adds pairs of regions that this store leads. They count at once: their indexes are applied, except
-// for raw writes that were answered early (S29). No stale read returns raw keys, and a change feed waits for
-// the index itself.
+// Publish adds pairs of regions that this store leads. They count at once: their indexes are applied.
 func (s *Replicas) Publish(closed []Closed) {
 	for _, c := range closed {
 		if r, v := s.look(c.RegionID); r != nil && v.Region.RegionEpoch.GetVersion() == c.Version {

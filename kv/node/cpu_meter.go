@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"context"
 	"io/fs"
 	"os"
 	"runtime"
@@ -10,11 +11,22 @@ import (
 	"github.com/shirou/gopsutil/v4/cpu"
 
 	"github.com/shoal-kv/shoal/internal/cgroup"
+	"github.com/shoal-kv/shoal/internal/wait"
 )
 
 // cpuWindow is the time over which a store measures its CPU use for the scheduler. In a shorter time, a
 // single compaction could make it seem short of CPU.
 const cpuWindow = 15 * time.Second
+
+// measureCPU measures one window after the other, until ctx ends. Only the scheduler and the metrics use the
+// results.
+func (n *Node) measureCPU(ctx context.Context) {
+	for meter := startCPUMeter(n.cores); wait.Sleep(ctx, cpuWindow); {
+		next := startCPUMeter(n.cores)
+		n.meters.cpu.Store(meter.until(next))
+		meter = next
+	}
+}
 
 // cpuUse is a store's CPU use in one window, in cores.
 type cpuUse struct {
@@ -67,14 +79,6 @@ func usableCores(root fs.FS, cores int) (usable float64, capped bool) {
 		return quota, true
 	}
 	return usable, false
-}
-
-// quota returns the cores to which a control group caps the store, or 0 without a cap.
-func (m cpuMeter) quota() float64 {
-	if !m.capped {
-		return 0
-	}
-	return m.cores
 }
 
 // until returns the CPU use from the start of m to the start of next.

@@ -65,7 +65,7 @@ func (n *Node) eachPart(ctx context.Context, ranges []engine.Range,
 			if err != nil {
 				return err
 			}
-			if key == nil && !p.view.LacksAnswered {
+			if key == nil {
 				continue
 			}
 			if err := do(p.view, p.Range); err != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
@@ -49,9 +48,7 @@ type engines struct {
 	atRest     atRest
 	damage     damageReports
 	fault      engineFault
-	paced      atomic.Bool // see pacesBackgroundWork
-	resting    atomic.Bool // see enginesRest
-	compacting sync.Mutex  // held while an administrator compacts the store
+	compacting sync.Mutex // held while an administrator compacts the store
 }
 
 // namedEngine is an engine with the name of its directory.
@@ -128,7 +125,7 @@ func (e *engines) openPebble(name string, cacheBytes int64, memTable config.Size
 	opts := pebbledb.Options{
 		Dir: dir, BlockCacheBytes: cacheBytes, Logger: e.logger.Named(name), OnFatal: e.fault.report,
 		MemTableBytes: int(memTable), MaxMemTables: config.MaxMemTables,
-		OnRest: e.onRest, MakeRoom: e.space.reserve.MakeRoom, Paced: e.resting.Load,
+		OnRest: e.onRest, MakeRoom: e.space.reserve.MakeRoom,
 		MayCompact:   func() bool { return e.space.reserve.MayCompact(e.space.flushes.Load()) },
 		MayReclaim:   func() bool { return e.space.reserve.MayReclaim(e.space.flushes.Load()) },
 		NoBlobFiles:  !e.cfg.Storage.SeparateLargeValues,

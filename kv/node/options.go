@@ -20,8 +20,6 @@ type options struct {
 	logLevel  *log.Level  // nil when it cannot be changed
 	recentLog *log.Recent // nil when the status server does not show it
 	filter    func(*raft_serverpb.RaftMessage) bool
-	// ownsProcess is true if the node may control the garbage collector.
-	ownsProcess bool
 }
 
 // Option configures a node.
@@ -75,7 +73,3 @@ func WithWall(wall func() time.Time) Option { return func(n *Node) { n.wall = wa
 
 // WithCores sets the number of cores that the process may use, if it differs from GOMAXPROCS.
 func WithCores(cores int) Option { return func(n *Node) { n.cores = cores } }
-
-// WithOwnProcess tells the node that the process runs nothing else. Under a small CPU quota the node then
-// chooses the times of Go's garbage collections, and the number of its processors.
-func WithOwnProcess() Option { return func(n *Node) { n.ownsProcess = true } }

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"runtime"
 	"time"
@@ -244,7 +243,7 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 		Stats: n.stats, Flow: n.flow, Disk: disk, Scheduler: reporting{cp, n}, Clock: raftstore.Boottime,
 		Logger:    n.logger,
 		Metrics:   storeMetrics,
-		Transport: raftstore.TransportFunc(n.send), Observed: n.feeds.Observed, Paced: n.engines.paced.Load,
+		Transport: raftstore.TransportFunc(n.send), Observed: n.feeds.Observed,
 	})
 	if err != nil {
 		return err
@@ -254,7 +253,6 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 		StoreID: id, ClusterID: n.identity.ClusterId, Start: n.identity.starts.Number(),
 		Resolver: resolver{cp}, Dial: n.dial, Snapshots: disk.Snapshots,
 		Handler: n.store.Router, Logger: n.logger, Metrics: reg, Limits: transportLimits(n.cfg),
-		HeartbeatDelay: heartbeatDelay(&n.cfg.Raftstore, n.engines.paced.Load),
 	})
 	if err != nil {
 		return err
@@ -265,7 +263,6 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 	n.kv.Record(n.traffic)
 	n.splitByLoad(&n.cfg.Split)
 	n.server = server.NewServer(n.kv, n.serverDependencies(reg, storeMetrics))
-	n.server.WhenAWaveArrives(n.store.NoteWave)
 	n.storeMetrics.Store(storeMetrics)
 	n.server.SetSlow(n.cfg.SlowLogThreshold.Duration)
 	n.kv.ServeClosed(n.server.Closed().ClosedAt)
@@ -290,10 +287,7 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 func (n *Node) startWorkers(pins *files.Pins, reg prometheus.Registerer) {
 	n.prober.logger, n.prober.try, n.prober.changed = n.logger, n.tryRequest, n.setStuck
 	n.workers.run(n.prober.run)
-	n.workers.run(n.watchCPU)
-	if n.ownsProcess && os.Getenv("GOGC") == "" {
-		n.workers.run(func(ctx context.Context) { newGoRuntime(ctx).collectTogether(n.engines.paced.Load) })
-	}
+	n.workers.run(n.measureCPU)
 	n.workers.run(n.watchStalls)
 	n.workers.run(n.keepRecord)
 	n.workers.run(n.atHeartbeats)

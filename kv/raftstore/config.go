@@ -28,8 +28,8 @@ func MachineConfig(whole *config.Config, storeID, seed uint64) machine.Config {
 		ElectionTicks: cfg.ElectionTimeoutTicks, HeartbeatTicks: cfg.HeartbeatTicks,
 		TickInterval:  machine.Instant(cfg.BaseTickInterval.Duration),
 		LeaseDuration: machine.Instant(cfg.MaxLeaderLease.Duration), PreVote: cfg.Prevote,
-		ApplyDelay: applyDelay, EarlyPause: earlyPause, ManyAwake: manyAwake,
-		Settings: machineSettings(whole),
+		ApplyDelay: applyDelay,
+		Settings:   machineSettings(whole),
 		Raft: machine.RaftLimits{
 			MaxSizePerMsg: uint64(cfg.RaftMaxSizePerMsg), MaxCommittedPerReady: 4 << 20,
 			MaxUncommitted:   4 * uint64(cfg.RaftEntryMaxSize),
@@ -38,14 +38,6 @@ func MachineConfig(whole *config.Config, storeID, seed uint64) machine.Config {
 		},
 	}
 }
-
-// manyAwake is the number of awake replicas whose ticks cost a noticeable part of a core
-// (machine/pair_lease.go).
-const manyAwake = 256
-
-// earlyPause limits the reads that wait for early answers (machine/early_answer.go): each region has one such
-// wait in this time.
-const earlyPause = machine.Instant(30 * time.Second)
 
 // applyDelay is the usual delay of plain writes (machine/lazy_apply.go). In few regions a longer one saves
 // nothing: many writes fill a batch, and are applied earlier.

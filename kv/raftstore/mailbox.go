@@ -11,8 +11,6 @@ type mailbox[T any] struct {
 	closed bool
 	// corks counts the calls of cork that have had no uncork yet.
 	corks int
-	// awaited is the minimum number of items at which putCorkable wakes the reader.
-	awaited int
 	// wake has a token while there are items that the reader has not seen, unless putCorkable lets them wait.
 	wake chan struct{}
 }
@@ -33,8 +31,8 @@ func (b *mailbox[T]) put(items ...T) bool {
 	return true
 }
 
-// putCorkable is like put, but it does not wake the reader while the mailbox is corked or has fewer items
-// than the reader awaits. A reader that wakes for another reason takes the item too.
+// putCorkable is like put, but it does not wake the reader while the mailbox is corked. A reader that
+// wakes for another reason takes the item too.
 func (b *mailbox[T]) putCorkable(item T) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -42,22 +40,10 @@ func (b *mailbox[T]) putCorkable(item T) bool {
 		return false
 	}
 	b.items = append(b.items, item)
-	b.signalIfAwaited()
-	return true
-}
-
-// await sets awaited. It wakes the reader if that many items have arrived and the mailbox is not corked.
-func (b *mailbox[T]) await(n int) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.awaited = n
-	b.signalIfAwaited()
-}
-
-func (b *mailbox[T]) signalIfAwaited() {
-	if b.corks == 0 && len(b.items) >= max(b.awaited, 1) {
+	if b.corks == 0 {
 		b.signal()
 	}
+	return true
 }
 
 func (b *mailbox[T]) cork() {

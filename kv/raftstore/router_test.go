@@ -186,27 +186,6 @@ func TestProposeTogetherWakesTheWorkerAfterTheLastProposal(t *testing.T) {
 	require.True(t, woken(r.raft[0]), "a later proposal does not wait")
 }
 
-func TestAWorkerThatAwaitsWritesWakesForTheLastOneOrForOtherMail(t *testing.T) {
-	r := newRouter(1, 1, Limits{ProposalBytes: 1 << 20, Reads: 1})
-	box := r.raft[0]
-	propose := func() bool {
-		r.Propose(&machine.Proposal{RegionID: 1})
-		return woken(box)
-	}
-	box.await(2)
-	require.False(t, propose())
-	require.True(t, propose())
-	box.take(nil)
-
-	r.Read(&machine.ReadRequest{RegionID: 1})
-	require.True(t, woken(box))
-	box.take(nil)
-
-	require.False(t, propose(), "this write arrives during a round")
-	box.await(0)
-	require.True(t, woken(box), "that round has ended the wait")
-}
-
 func TestProposeTogetherDelaysNeitherMessagesNorAnotherCall(t *testing.T) {
 	r := newRouter(1, 2, Limits{ProposalBytes: 1 << 20, MailboxMessages: 8, LogQueueBytes: 1})
 	beat := &raft_serverpb.RaftMessage{RegionId: 1, Message: &eraftpb.Message{MsgType: eraftpb.MessageType_MsgHeartbeat}}

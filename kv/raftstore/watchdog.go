@@ -53,34 +53,10 @@ func (s *Store) newWatchdog(worker string) *watchdog {
 // watched returns w as a worker that updates its watchdog at each step.
 func (s *Store) watched(at *watchdog, w worker) worker { return &watchedWorker{w, at, s.opts.Clock} }
 
-// batchHints decide how long writes wait for a batch. SetShortOfCPU, NoteWave and SetCores set them, and the
-// next tick takes them to the raft workers.
-type batchHints struct {
-	shortOfCPU, waves atomic.Bool
-	slowdown          atomic.Int64
-}
-
 // tick returns the mail for raft workers at each tick interval.
 func (s *Store) tick() machine.Tick {
-	return machine.Tick{
-		Writing: s.writing.at(), Applying: s.applying.at(), Stuck: s.stuck.Load(),
-		ShortOfCPU: s.hints.shortOfCPU.Load(), Waves: s.hints.waves.Swap(false),
-		Slowdown: int(s.hints.slowdown.Load()), FollowerReads: s.followerReads.Swap(false),
-	}
+	return machine.Tick{Writing: s.writing.at(), Applying: s.applying.at(), Stuck: s.stuck.Load()}
 }
-
-// SetShortOfCPU reports whether CPU time limits the store. Meanwhile its writes wait a little longer, so that
-// more of them share a sync.
-func (s *Store) SetShortOfCPU(short bool) { s.hints.shortOfCPU.Store(short) }
-
-// SetCores reports how many cores the store may use. With half a core or less, its writes may wait longer
-// for a shared sync.
-func (s *Store) SetCores(cores float64) { s.hints.slowdown.Store(int64(1 / cores)) }
-
-// NoteWave reports that a wave has arrived: a message in which a client has already gathered its writes
-// (client/internal/conn/waves.go). While waves arrive, the store proposes the writes that it has without
-// waiting for more.
-func (s *Store) NoteWave() { s.hints.waves.Store(true) }
 
 // SetStuck reports whether the store's server answers no request. Meanwhile the store lets other stores lead
 // its regions, as it does when its apply worker hangs.

@@ -166,7 +166,7 @@ type raftWorker struct {
 }
 
 // Only a Stepper calls waiting and step. Proposals that have not woken the worker are no work yet, as in run.
-// A Stepper has no alarm for due, so they wait for other mail or the next tick.
+// A Stepper has no alarm for due, so what is due waits for other mail or the next tick.
 func (w *raftWorker) waiting() bool { return len(w.box.wake) > 0 && w.box.waiting() }
 
 func (w *raftWorker) step() bool {
@@ -193,7 +193,6 @@ func (w *raftWorker) handle(tick bool) {
 	received := entryBytes(w.mail)
 	round := w.m.Handle(w.mail, now)
 	w.due = round.Wake
-	w.box.await(round.AwaitedWrites)
 	w.s.carryOut(&round, &w.out)
 	w.m.Recycle(&round)
 	w.s.logBytes.Add(-received)
@@ -371,9 +370,6 @@ func (w *applyWorker) step() bool {
 	if round.Hash != nil && err == nil {
 		s.enqueueHash(round.Hash)
 	}
-	if round.FindLocks != nil && err == nil {
-		s.background.put(round.FindLocks)
-	}
 	if w.tasks = rest; err != nil {
 		w.abandon()
 		return false
@@ -458,9 +454,6 @@ func (s *Store) runTask(t machine.Job) bool {
 	case machine.ReportHealing:
 		s.reportHealing(&t)
 		return true
-	case *apply.FindLocks:
-		s.applyQueue.put(apply.Work{Locks: s.opts.Disk.findLocks(t)})
-		return true
 	}
 	mail, err := s.opts.Disk.RunJob(t, s.paceOf(t))
 	s.reportDamaged(t, err)
@@ -499,11 +492,7 @@ func (s *Store) paceOf(t machine.Job) snapfile.Pace {
 		return s.hashThrottle.pace(func() bool { return s.present(t.RegionID, t.PeerID) })
 	case machine.MeasureRegion:
 		if t.Background {
-			leads := func() bool { return s.leads(t.RegionID, t.PeerID) }
-			return s.withRests(restFactorOf(t), s.hashThrottle.pace(leads))
-		}
-		if !t.Half { // an operator waits for the middle
-			return s.withRests(restFactorOf(t), func(int) error { return nil })
+			return s.hashThrottle.pace(func() bool { return s.leads(t.RegionID, t.PeerID) })
 		}
 	}
 	return nil

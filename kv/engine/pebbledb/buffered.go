@@ -12,8 +12,6 @@ import (
 // multiple of its size, because then one large page of its cache holds the write.
 type bufferedFile struct {
 	vfs.File
-	disk *disk
-	work *pacedWork
 	// buf[from:to] is not written yet. buf is nil after Close.
 	buf      *[writeBuffer]byte
 	from, to int
@@ -27,7 +25,7 @@ var writeBuffers = sync.Pool{New: func() any { return new([writeBuffer]byte) }}
 
 // buffered creates a file, and wraps it. If the file system puts a header before the content, the first write
 // is that much shorter.
-func (d *disk) buffered(work *pacedWork, create func() (vfs.File, error)) (vfs.File, error) {
+func (d *disk) buffered(create func() (vfs.File, error)) (vfs.File, error) {
 	f, err := create()
 	if err != nil {
 		return nil, err
@@ -36,9 +34,8 @@ func (d *disk) buffered(work *pacedWork, create func() (vfs.File, error)) (vfs.F
 	if fs, ok := d.FS.(interface{ HeaderSize() int }); ok {
 		header = fs.HeaderSize()
 	}
-	work.beginFile()
 	buf := writeBuffers.Get().(*[writeBuffer]byte)
-	return &bufferedFile{File: f, disk: d, work: work, buf: buf, from: header, to: header}, nil
+	return &bufferedFile{File: f, buf: buf, from: header, to: header}, nil
 }
 
 // Write adds to the buffer. After an error, all later writes and syncs return it.
@@ -46,7 +43,6 @@ func (f *bufferedFile) Write(p []byte) (done int, err error) {
 	if f.buf == nil {
 		return 0, os.ErrClosed
 	}
-	f.disk.pace(f.work)
 	for err = f.err; done < len(p) && err == nil; {
 		n := copy(f.buf[f.to:], p[done:])
 		if done, f.to = done+n, f.to+n; f.to == writeBuffer {
@@ -94,6 +90,5 @@ func (f *bufferedFile) Close() error {
 	err := firstError(f.flush(), f.File.Close())
 	writeBuffers.Put(f.buf)
 	f.buf = nil
-	f.work.endFile()
 	return err
 }

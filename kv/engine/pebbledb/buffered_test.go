@@ -40,7 +40,7 @@ func TestBufferedFile(t *testing.T) {
 		abort bool
 	}{{nil, false}, {nil, true}, {full, false}, {full, true}} {
 		file := &countedFile{File: vfs.NewMemFile(nil)}
-		f, err := new(disk).buffered(new(pacedWork), creating(file))
+		f, err := new(disk).buffered(creating(file))
 		require.NoError(t, err)
 		table := objstorageprovider.NewFileWritable(vfs.NewSyncingFile(f, vfs.SyncingFileOptions{}))
 		for range blocks {
@@ -77,7 +77,7 @@ func (f *recordedFile) Write(p []byte) (int, error) {
 
 func TestWritesAreAlignedBehindAHeader(t *testing.T) {
 	file := &recordedFile{File: vfs.NewMemFile(nil)}
-	f, err := (&disk{FS: withHeader{}}).buffered(new(pacedWork), creating(file))
+	f, err := (&disk{FS: withHeader{}}).buffered(creating(file))
 	require.NoError(t, err)
 	content := make([]byte, 3*writeBuffer)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(content)

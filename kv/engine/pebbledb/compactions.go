@@ -106,7 +106,7 @@ func (c *compactions) Done() {
 // Started is required for a permission. It does nothing.
 func (c *compactions) Started() {}
 
-// MeasureCPU is required for a permission. It does nothing; pacing.go paces compactions and flushes alike.
+// MeasureCPU is required for a permission. It does nothing.
 func (c *compactions) MeasureCPU(pebble.CompactionGoroutineKind) {}
 
 // CumulativeStats is required for a permission. It does nothing.

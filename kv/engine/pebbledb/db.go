@@ -87,10 +87,8 @@ func Open(opts Options) (*DB, error) {
 	d.disk = &disk{
 		FS: opts.FS, dir: opts.Dir, fault: d.fault, synced: synced, logger: opts.Logger,
 		makeRoom: opts.MakeRoom, mayCompact: opts.MayCompact, mayReclaim: opts.MayReclaim,
-		short: shortages{logger: opts.Logger}, seldomSynced: opts.SeldomSynced, pacing: pacing{wanted: opts.Paced},
+		short: shortages{logger: opts.Logger}, seldomSynced: opts.SeldomSynced,
 	}
-	d.disk.pacing.flushes.restFactor = d.disk.pacing.restFactorOfFlushes
-	d.disk.pacing.compactions.restFactor = d.restFactorOfCompactions
 	d.reclaim.wake = make(chan struct{}, 1)
 	d.pin.age, d.restDetector.after = pinAge, restAfter
 	d.disk.logWritten, d.disk.blobDamaged = d.busy, d.blobDamaged

@@ -34,7 +34,6 @@ type disk struct {
 	logger *zap.Logger
 	short  shortages
 	spare  spareLog
-	pacing pacing
 	// serving is true while the engine is open.
 	serving atomic.Bool
 	// logWritten is called after each write to a log.
@@ -89,12 +88,12 @@ func (d *disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, er
 			}
 		}
 		if category == compactionCategory || category == rewriteCategory {
-			return d.buffered(&d.pacing.compactions, func() (vfs.File, error) {
+			return d.buffered(func() (vfs.File, error) {
 				return d.createForCompaction(name, category == rewriteCategory || d.reclaiming.Load())
 			})
 		}
 		if category == flushCategory {
-			return d.buffered(&d.pacing.flushes, func() (vfs.File, error) { return d.create("create", name, create) })
+			return d.buffered(func() (vfs.File, error) { return d.create("create", name, create) })
 		}
 	}
 	return d.create("create", name, create)

@@ -141,7 +141,7 @@ func (d *DB) deletionsOf(t *table) (found []deletion, err error) {
 	// would count as a deleted value. The small families often have all deletes, and then the rest is not read.
 	err = d.withTable(path, sstable.DebugHandlesBlobContext, func(it sstable.Iterator) error { // only keys
 		for _, cf := range [engine.NumCFs]engine.CF{engine.Local, engine.Lock, engine.Write, engine.Default} {
-			del := t.deletedKeys(it, cf, d.paceSurvey)
+			del := t.deletedKeys(it, cf)
 			if del.keys > 0 {
 				found, keys = append(found, del), keys-min(keys, del.keys)
 			}
@@ -154,16 +154,11 @@ func (d *DB) deletionsOf(t *table) (found []deletion, err error) {
 	return found, err
 }
 
-// deletedKeys returns the table's point tombstones in a column family. It calls pace from time to time.
-func (t *table) deletedKeys(it sstable.Iterator, cf engine.CF, pace func()) (del deletion) {
-	const keysPerStep = 1024
-	read := 0
+// deletedKeys returns the table's point tombstones in a column family.
+func (t *table) deletedKeys(it sstable.Iterator, cf engine.CF) (del deletion) {
 	from := slices.MaxFunc([][]byte{t.Start, appendKey(nil, cf, nil)}, bytes.Compare)
 	to := slices.MinFunc([][]byte{t.End, appendEnd(nil, cf, nil)}, bytes.Compare)
 	for kv := it.SeekGE(from, 0); kv != nil && bytes.Compare(kv.K.UserKey, to) < 0; kv = it.Next() {
-		if read++; read%keysPerStep == 0 {
-			pace()
-		}
 		if key := kv.K.UserKey; kv.Kind() == pebble.InternalKeyKindDelete {
 			if del.keys++; del.Start == nil {
 				del.Start = bytes.Clone(key)
@@ -185,7 +180,6 @@ func (d *DB) addGarbage(g garbage, all levels, del *deletion, level int, seq peb
 	for _, t := range tables {
 		share, known := del.shares[t.id]
 		if !known {
-			d.paceSurvey()
 			share = d.shareInside(del.Range, t)
 			if del.keys == 0 && share < maxGarbage {
 				share = max(share, d.largeShareInside(del.Range, t))

@@ -48,9 +48,6 @@ type Options struct {
 	MayCompact func() bool
 	// MayReclaim replaces MayCompact for compactions that free space; see room.go. It may be nil.
 	MayReclaim func() bool
-	// Paced reports whether flushes and compactions should leave most CPU time to other work, as long as they
-	// keep up with the writes; see pacing.go. It must not block and must not use the engine. It may be nil.
-	Paced func() bool
 
 	// BlockCacheBytes limits the cache of table blocks. The default is 128 MiB. The frequently read data must
 	// fit into it.
@@ -185,14 +182,12 @@ func (o Options) pebble(d *DB) *pebble.Options {
 			CompactionBegin: d.compacting, CompactionEnd: d.compacted,
 			BlobFileRewriteBegin: d.rewriting, BlobFileRewriteEnd: d.rewritten,
 			ManifestCreated: d.manifestCreated,
-			FlushBegin:      func(info pebble.FlushInfo) { d.disk.pacing.beginFlush(info.InputBytes, o.MemTableBytes) },
 			FlushEnd: func(info pebble.FlushInfo) {
 				d.flushed(info)
 				d.unflushed.drop(&info)
 				d.reclaim.sample.drop(&info)
 				d.reclaim.soon()
 			},
-			WALCreated:      func(pebble.WALCreateInfo) { d.disk.pacing.endMemTable() },
 			BlobFileCreated: func(pebble.BlobFileCreateInfo) { d.writesBlobs.Store(true) },
 			WriteStallBegin: func(info pebble.WriteStallBeginInfo) {
 				d.stalls.Add(1)

@@ -13,7 +13,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/internal/keyrange"
-	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -36,9 +35,6 @@ const (
 	maxGarbage, leastGarbage = 0.2, 4 << 20
 	// The same on a full disk.
 	maxGarbageIfFull, leastGarbageIfFull = 0.05, 64 << 10
-	// leastGarbageIfPaced applies while compactions rest, if the disk has room. The tombstones of released locks
-	// alone would otherwise soon cause a compaction of level 0, and of all tables below it.
-	leastGarbageIfPaced = 64 << 20
 	// longLogIfFull is the size from which the log is flushed on a full disk.
 	longLogIfFull = 1 << 20
 )
@@ -60,9 +56,8 @@ type reclaimer struct {
 
 	// Only the goroutine uses the other fields. notes has what is known of tables, by their id.
 	notes map[uint64]*tableNote
-	// surveyed is the duration of the last estimate, without the rests of pacer.
+	// surveyed is the duration of the last estimate.
 	surveyed time.Duration
-	pacer    wait.Pacer
 	tooLarge tooLarge
 }
 
@@ -109,13 +104,8 @@ func (d *DB) garbageLimits() (share float64, least uint64) {
 	if d.disk.full.Load() || d.reclaim.thorough.Load() {
 		return maxGarbageIfFull, leastGarbageIfFull
 	}
-	if d.postponesGarbage() {
-		return maxGarbage, leastGarbageIfPaced
-	}
 	return maxGarbage, leastGarbage
 }
-
-func (d *DB) postponesGarbage() bool { return d.reclaim.roomy.Load() && d.disk.rests() }
 
 // SetFull sets whether the disk is full. The engine then frees even little garbage, and keeps its logs short.
 func (d *DB) SetFull(full bool) {
@@ -185,13 +175,10 @@ func (d *DB) reclaimPass(ctx context.Context) (again bool) {
 		d.disk.dropSpare()
 	}
 	d.reschedule() // the limit for garbage in blob files may have fallen
-	r.pacer = wait.Pacer{}
-	postponed := d.postponesGarbage()
 	began, all := time.Now(), d.levels()
 	flush := d.worthFlushing(all)
 	doomed, incomplete := d.survey(all)
-	postponed = postponed || d.postponesGarbage() // the rests may have begun during the estimate
-	r.surveyed = time.Since(began) - r.pacer.Rested
+	r.surveyed = time.Since(began)
 	d.disk.reclaiming.Store(len(doomed) > 0)
 	if flush {
 		for cf := range r.deletes {
@@ -204,7 +191,7 @@ func (d *DB) reclaimPass(ctx context.Context) (again bool) {
 	d.compactTables(ctx, doomed)
 	blocked := d.unblockRewrites(ctx)
 	scanned := !full && d.compactForScans(ctx)
-	return full || postponed || scanned || flush || incomplete || blocked || len(doomed) > 0
+	return full || scanned || flush || incomplete || blocked || len(doomed) > 0
 }
 
 // reschedule makes pebble look for a compaction, which it does when its oldest snapshot is closed.

@@ -190,28 +190,6 @@ func TestSnapshotDelaysReclaiming(t *testing.T) {
 	require.Zero(t, v.stored())
 }
 
-// While its compactions rest, an engine tolerates more garbage, unless its disk has little room.
-func TestAPacedEngineLeavesMoreGarbage(t *testing.T) {
-	for _, roomy := range []bool{false, true} {
-		var paced atomic.Bool
-		v := openValues(t, 128<<10, func(o *pebbledb.Options) { o.NoBlobFiles, o.Paced = true, paced.Load })
-		v.SetRoomy(roomy)
-		v.fill(0, 64)
-		require.NoError(t, v.Compact(t.Context()))
-		paced.Store(true)
-		v.deleteKeys(0, 64)
-		if roomy {
-			for range 3 {
-				require.False(t, v.Settled(), "the passes go on until the rests end")
-			}
-			require.Equal(t, 64, v.stored())
-			paced.Store(false)
-		}
-		v.settle()
-		require.Zero(t, v.stored())
-	}
-}
-
 // Little garbage is not worth a flush or a compaction, and released locks are not taken for deleted values.
 func TestLittleGarbageStays(t *testing.T) {
 	v := openValues(t, 128<<10, func(o *pebbledb.Options) { o.NoBlobFiles = true })

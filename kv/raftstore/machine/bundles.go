@@ -4,6 +4,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/pairlease"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/raft"
@@ -75,7 +76,9 @@ func (m *RaftMachine) sendBundles() {
 
 func (m *RaftMachine) sendHeartbeats(storeID uint64, pending *pendingBundle) {
 	b := storemsg.Bundle{Heartbeats: pending.heartbeats}
-	m.addRequest(storeID, &b)
+	if m.cfg.hasPairLeases() {
+		b.Request = m.leases.Request(storeID, len(b.Heartbeats) > 0, m.now, m.ticks)
+	}
 	m.sendBundle(storeID, b)
 	pending.heartbeats = pending.heartbeats[:0]
 }
@@ -85,6 +88,7 @@ func (m *RaftMachine) sendBundle(storeID uint64, b storemsg.Bundle) {
 		FromPeer: &metapb.Peer{StoreId: m.cfg.StoreID}, ToPeer: &metapb.Peer{StoreId: storeID},
 		DiskUsage: m.fullDisks[m.cfg.StoreID],
 	}
+	b.Worker = m.cfg.Worker
 	b.Put(msg)
 	m.effects.Send = append(m.effects.Send, msg)
 }
@@ -94,24 +98,29 @@ func (m *RaftMachine) sendBundle(storeID uint64, b storemsg.Bundle) {
 func (m *RaftMachine) handleBundle(msg *raft_serverpb.RaftMessage) {
 	own, _ := storemsg.Decode(msg)
 	bundle, _ := own.(storemsg.Bundle)
-	sender := msg.FromPeer.GetStoreId()
+	sender := pairlease.Party{StoreID: msg.FromPeer.GetStoreId(), Worker: bundle.Worker}
 	m.answerBundle(sender, &bundle)
-	lease := m.acceptGrant(sender, bundle.Grant)
+	lease := m.leases.Accept(sender, bundle.Grant, m.cfg.LeaseDuration)
 	for _, h := range bundle.Responses {
 		// A late response does not wake a leader.
-		if p := m.peers[h.RegionID]; p != nil && p.acceptsBundles(h.From, sender) && !p.hibernation.asleep {
+		if p := m.peers[h.RegionID]; p != nil && p.acceptsBundles(h.From, sender.StoreID) && !p.hibernation.asleep {
 			m.stepHeartbeatResponse(p, h.HeartbeatResponse, lease)
 		}
 	}
 }
 
 // answerBundle answers each bundle separately, because a grant covers all responses that travel with it.
-func (m *RaftMachine) answerBundle(sender uint64, bundle *storemsg.Bundle) {
-	hold, grant := m.grantLease(sender, bundle.Request)
+func (m *RaftMachine) answerBundle(sender pairlease.Party, bundle *storemsg.Bundle) {
+	var hold *pairlease.Hold
+	var grant storemsg.LeaseGrant
+	if bundle.Request.Session != 0 && m.cfg.hasPairLeases() {
+		hold, grant = m.holds.Grant(sender, bundle.Request, m.now, m.ticks)
+		m.effects.Grants++
+	}
 	responses := make([]storemsg.HeartbeatResponse, 0, len(bundle.Heartbeats))
 	for _, h := range bundle.Heartbeats {
 		p := m.peers[h.RegionID]
-		if p == nil || !p.acceptsBundles(h.From, sender) {
+		if p == nil || !p.acceptsBundles(h.From, sender.StoreID) {
 			continue
 		}
 		response, ok := m.stepHeartbeat(p, h.Heartbeat)
@@ -120,11 +129,11 @@ func (m *RaftMachine) answerBundle(sender uint64, bundle *storemsg.Bundle) {
 		}
 		responses = append(responses, storemsg.HeartbeatResponse{RegionID: p.regionID, HeartbeatResponse: response})
 		if hold != nil {
-			p.contact.cover = cover{hold: hold, limit: m.now + hold.span, term: h.Term}
+			p.contact.cover = hold.Cover(h.Term, m.now)
 		}
 	}
 	if hold != nil || len(responses) > 0 {
-		m.sendBundle(sender, storemsg.Bundle{Responses: responses, Grant: grant})
+		m.sendBundle(sender.StoreID, storemsg.Bundle{Responses: responses, Grant: grant})
 	}
 }
 
@@ -148,13 +157,13 @@ func (m *RaftMachine) stepHeartbeat(p *peer, h raft.Heartbeat) (raft.HeartbeatRe
 	p.noteLeaderSeen()
 	p.members.noteHeard(h.From, p.ticks)
 	if p.hibernation.asleep || p.node.HasReady() {
-		m.markWritten(p)
+		m.markDirty(p)
 	}
 	p.hibernation.callLeader = false
 	return response, true
 }
 
-func (m *RaftMachine) stepHeartbeatResponse(p *peer, h raft.HeartbeatResponse, lease *pairLease) {
+func (m *RaftMachine) stepHeartbeatResponse(p *peer, h raft.HeartbeatResponse, lease *pairlease.Lease) {
 	m.setTime(p)
 	accepted := p.node.StepHeartbeatResponse(h)
 	if !accepted {

@@ -145,7 +145,7 @@ func TestRegionsHibernateAfterBundles(t *testing.T) {
 			g.run(storeAlive{other.raft.cfg.StoreID, other.raft.cfg.bootID()})
 		}
 	}
-	stores.ticks(4)
+	stores.ticks(10 + int(stores[0].raft.cfg.coverTicks())) // the requests for pair leases end last
 	require.Empty(t, stores.ticks(20))
 }
 
@@ -163,12 +163,17 @@ func TestWhichPeersIgnoreBundles(t *testing.T) {
 	} {
 		stores := newTrio(t, 1)
 		leader := stores.leaderOf(1)
-		leader.run(Tick{}, Tick{})
+		leader.raft.markDirty(leader.raft.peers[1])
+		leader.run(Resend{})
+		leader.raft.peers[1].node.AdvanceHeartbeat(2)
+		leader.run(Tick{})
 		bundle := leader.sent[0]
 		follower := stores[bundle.ToPeer.StoreId-1].raft
 		change(follower.peers[1], bundle)
 		responses := follower.Handle([]Mail{Step{bundle}}, leader.now).Send
-		require.Equal(t, name == "", len(responses) > 0, name)
+		own, err := storemsg.Decode(responses[0])
+		require.NoError(t, err)
+		require.Equal(t, name == "", own.(storemsg.Bundle).Len() > 0, name)
 	}
 }
 

@@ -7,18 +7,12 @@ import (
 	"github.com/shoal-kv/shoal/raft"
 )
 
-// lazyApply delays the plain writes of followers, and the writes that a leader has answered early
-// (early_answer.go). The machine collects these committed entries, and sends them to the apply machine
-// together. The apply machine then writes one large batch in the order of the keys, which costs much less
-// than many small ones, and writes only the last value of each key.
+// lazyApply delays the plain writes of followers. The machine collects these committed entries, and sends them
+// to the apply machine together. The apply machine then writes one large batch in the order of the keys, which
+// costs much less than many small ones, and writes only the last value of each key.
 //
 // The entries are sent when the first of them has waited for ApplyDelay, when they reach lazyBytes, and when
 // all entries in memory exceed the memory budget.
-//
-// In many regions, such a batch has only one or two entries of each. So on a thrifty store (thrifty.go) the
-// regions take turns: a batch is sent four times as often, and has only the regions whose turn it is. Each
-// region then collects entries for about three times ApplyDelay, and these share one applied index. With rare
-// ticks (rare_ticks.go), it collects them for four times as long.
 //
 // A peer's entries are sent at once
 //
@@ -31,39 +25,25 @@ import (
 //
 // All these entries are in the log. After a crash the next start applies them.
 type lazyApply struct {
-	// turns has the peers with delayed entries, by their region IDs. next is the turn that is sent next.
-	turns [lazyTurns]lazyTurn
-	next  int
-	// peers and bytes are the sums over all turns.
-	peers, bytes int
-	// since is the arrival of the first entry, or the time of the last batch if that is later.
+	// peers have the delayed entries, whose size is bytes. since is the arrival of the first one.
+	peers []*peer
+	bytes int
 	since Instant
 }
 
-type lazyTurn struct {
-	peers []*peer
-	bytes int
-}
-
-const (
-	// lazyBytes is the size of the delayed entries at which they are sent: about one batch of the apply machine.
-	lazyBytes = 1 << 20
-	// lazyTurns is a prime, because the IDs of regions often have equal distances.
-	lazyTurns = 13
-	// turnsPerDelay is the number of turns that a thrifty store sends in each ApplyDelay.
-	turnsPerDelay = 4
-)
+// lazyBytes is the size of the delayed entries at which they are sent: about one batch of the apply machine.
+const lazyBytes = 1 << 20
 
 // mayApplyLater reports whether nothing waits for the peer's next writes.
 func (m *RaftMachine) mayApplyLater(p *peer) bool {
 	follows := p.node.Raft.State == raft.StateFollower && len(p.proposals.pending) == 0
-	return m.cfg.ApplyDelay > 0 && (follows || p.isLeader()) && !p.ending && !p.removed &&
+	return m.cfg.ApplyDelay > 0 && follows && !p.ending && !p.removed &&
 		len(p.reads.batches) == 0 && p.merge.catchUp <= p.applied.Index && p.observer == 0 && !m.stopped
 }
 
 // applyLater delays a follower's committed entries if they may wait. Otherwise it returns false.
 func (m *RaftMachine) applyLater(p *peer, entries []eraftpb.Entry) bool {
-	if p.isLeader() || !m.mayApplyLater(p) {
+	if !m.mayApplyLater(p) {
 		return false
 	}
 	for i := range entries {
@@ -78,17 +58,14 @@ func (m *RaftMachine) applyLater(p *peer, entries []eraftpb.Entry) bool {
 // delay adds committed plain writes to the delayed entries.
 func (m *RaftMachine) delay(p *peer, entries []eraftpb.Entry) {
 	l := &m.lazy
-	if l.peers == 0 {
+	if len(l.peers) == 0 {
 		l.since = m.now
 	}
-	turn := &l.turns[p.regionID%lazyTurns]
 	if len(p.unapplied) == 0 {
-		turn.peers = append(turn.peers, p)
-		l.peers++
+		l.peers = append(l.peers, p)
 	}
 	p.unapplied = append(p.unapplied, entries...)
 	for i := range entries {
-		turn.bytes += len(entries[i].Data)
 		l.bytes += len(entries[i].Data)
 	}
 }
@@ -120,42 +97,27 @@ func (m *RaftMachine) applyNow(p *peer) {
 	}
 }
 
-// applyDue sends the delayed entries that are due, and requests a call of the machine for the others.
+// applyDue sends the delayed entries if they are due. Otherwise it requests a call of the machine for them.
 func (m *RaftMachine) applyDue() {
 	l := &m.lazy
-	interval, limit, send := m.cfg.ApplyDelay, lazyBytes, m.applyAll
-	if m.isThrifty() {
-		factor := int(m.timeoutsPerTick())
-		interval, limit, send = Instant(factor)*interval/turnsPerDelay, factor*limit, m.applyTurn
+	if len(l.peers) == 0 {
+		return
 	}
-	for l.peers > 0 {
-		if due := l.since + interval; m.now < due && l.bytes < limit && !m.overBudget() {
-			m.wakeAt(due)
-			return
-		}
-		send()
-		l.since = m.now
+	if due := l.since + m.cfg.ApplyDelay; m.now < due && l.bytes < lazyBytes && !m.overBudget() {
+		m.wakeAt(due)
+		return
 	}
+	m.applyAll()
 }
 
-// applyTurn sends the delayed entries of the next turn.
-func (m *RaftMachine) applyTurn() {
+// applyAll sends all delayed entries.
+func (m *RaftMachine) applyAll() {
 	l := &m.lazy
-	turn := &l.turns[l.next]
-	for _, p := range turn.peers {
+	for _, p := range l.peers {
 		m.applyNow(p)
 	}
-	l.peers -= len(turn.peers)
-	l.bytes -= turn.bytes
-	clear(turn.peers)
-	*turn = lazyTurn{peers: turn.peers[:0]}
-	l.next = (l.next + 1) % lazyTurns
-}
-
-func (m *RaftMachine) applyAll() {
-	for range lazyTurns {
-		m.applyTurn()
-	}
+	clear(l.peers)
+	*l = lazyApply{peers: l.peers[:0]}
 }
 
 // wakeAt requests a call of the machine at an Instant.

@@ -80,14 +80,9 @@ func (p *peer) dropEntries() {
 	}
 }
 
-// dropIfIdle releases the entries of a peer once it has had no work for an election timeout. After a rare
-// tick, a leader still needs its deferred entries, which it sends when the heartbeat is answered. It releases
-// them at its next tick.
+// dropIfIdle releases the entries of a peer once it has had no work for an election timeout.
 func (m *RaftMachine) dropIfIdle(p *peer) {
-	timeout := uint64(m.cfg.ElectionTicks)
-	idleAt := p.hibernation.busyAt + timeout
-	needed := uint64(p.slow.skipped) >= timeout && p.node.HasDeferred()
-	if p.reaches(idleAt) && !needed || p.reaches(idleAt+rareTimeouts*timeout) {
+	if p.reaches(p.hibernation.busyAt + uint64(m.cfg.ElectionTicks)) {
 		p.dropEntries()
 		m.updateMemory(p)
 	}

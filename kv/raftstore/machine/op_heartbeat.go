@@ -2,6 +2,8 @@ package machine
 
 import (
 	"github.com/pingcap/kvproto/pkg/metapb"
+
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/pairlease"
 )
 
 // leaderState is the state of a leader's regular work. Only a leader reports to the scheduler. It reports at
@@ -19,9 +21,9 @@ type leaderState struct {
 	// leadsSince is the tick at which this peer began to lead in that term.
 	leadsSince uint64
 	// extension is what pair leases add to this leader's lease (pair_lease.go).
-	extension *extension
+	extension *pairlease.Extension
 	// former describes the followers that this peer had when its last leadership ended.
-	former formerFollowers
+	former pairlease.Followers
 }
 
 func (s *leaderState) busy(p *peer) bool {

@@ -125,29 +125,20 @@ func (m *RaftMachine) considerHibernation(p *peer, began bool) {
 	switch lead := p.node.Raft.Lead; {
 	case m.cfg.HibernateTicks == 0:
 	case p.isLeader():
-		s.askPeers = began && p.ticks-s.busyAt >= m.hibernateAfter() && !m.mustCompact(p)
+		s.askPeers = began && p.ticks-s.busyAt >= uint64(m.cfg.HibernateTicks) && !m.mustCompact(p)
 	case lead != raft.None:
 		silent := p.members.silence(lead, s.busyAt, p.ticks)
 		if p.followsByPair() {
 			silent = min(silent, p.node.SilentTicks())
 		}
-		s.callLeader = silent > 0 && silent%m.callAfter() == 0
+		s.callLeader = silent > 0 && silent%m.cfg.callAfter() == 0
 	}
-}
-
-// hibernateAfter returns the ticks without work after which a leader asks to hibernate. With slow ticks, it
-// costs less to stay awake.
-func (m *RaftMachine) hibernateAfter() uint64 {
-	if m.leases.wanted && m.groups.shortOfCPU {
-		return 2 * uint64(m.cfg.HibernateTicks)
-	}
-	return uint64(m.cfg.HibernateTicks)
 }
 
 // callAfter returns the ticks of silence after which a follower sends its leader a wake-up. They are more
 // than those between two heartbeats, and less than an election timeout.
-func (m *RaftMachine) callAfter() uint64 {
-	return uint64(max(m.cfg.ElectionTicks/2, m.cfg.HeartbeatTicks+1))
+func (c *Config) callAfter() uint64 {
+	return uint64(max(c.ElectionTicks/2, c.HeartbeatTicks+1))
 }
 
 // finishHibernate runs at the end of a round, and performs the steps that the round has requested. Only then

@@ -54,7 +54,6 @@ func (m *RaftMachine) handleRead(r *ReadRequest) {
 		return
 	}
 	p.reads.queue = append(p.reads.queue, r)
-	m.pauseEarlyAnswers(p)
 	m.markDirty(p)
 }
 

@@ -66,7 +66,7 @@ func (m *RaftMachine) handleReloaded(mail Reloaded) {
 	old.reads.abandon(m, old, old.notLeader())
 	old.split.abandon(m, old, old.notLeader())
 	m.dropBuilt(old)
-	m.endAllHolds()
+	m.holds.EndAll()
 	p, err := m.reloadPeer(mail)
 	if err != nil {
 		// As at a start, this means that the data on disk is inconsistent.

@@ -201,7 +201,7 @@ func (m *RaftMachine) countNext() {
 			continue
 		}
 		age := m.ticks - p.size.countedAt
-		if p.size.countedAt == 0 || age >= m.ticksBetweenCounts(p) && p.size.stale(age) {
+		if p.size.countedAt == 0 || age >= countPause*uint64(m.cfg.Split.CheckTicks) && p.size.stale(age) {
 			m.counting, p.size.countedAt = true, m.ticks
 			m.measure(p, true)
 			return
@@ -211,16 +211,6 @@ func (m *RaftMachine) countNext() {
 
 // countPause is the minimum number of checks between two counts of a region.
 const countPause = 3
-
-// ticksBetweenCounts returns the least time between two counts of a region. A busy store with a small quota
-// would otherwise always be counting. A full keyspace must not wait longer for its count.
-func (m *RaftMachine) ticksBetweenCounts(p *peer) uint64 {
-	ticks := countPause * uint64(m.cfg.Split.CheckTicks)
-	if p.size.due {
-		return ticks
-	}
-	return ticks * uint64(m.groups.stretchFactor())
-}
 
 // retrySplit tries again to split a region whose split was rejected.
 func (m *RaftMachine) retrySplit(p *peer) {

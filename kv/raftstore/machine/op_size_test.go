@@ -260,24 +260,3 @@ func TestAFullKeyspaceIsCountedAfterOneDeletion(t *testing.T) {
 	_, hb := g.lastReport()
 	require.EqualValues(t, size-1<<20, hb.Size, "even a small difference is reported at once")
 }
-
-func TestABusyStoreWithASmallQuotaCountsLessOften(t *testing.T) {
-	ticksUntilCount := func(tick Tick, more ...Mail) (ticks int) {
-		g := sizedRig(t)
-		g.run(Measured{Task: g.counting(), Size: 10, Count: 1})
-		g.run(g.put("ke", 1, ignore))
-		g.run(more...)
-		for ; ticks < 200 && len(g.measurements()) == 0; ticks++ {
-			g.now += 10
-			g.run(tick)
-			g.agree()
-		}
-		return ticks
-	}
-	const usual = 2 * countPause
-	busy := Tick{ShortOfCPU: true, Slowdown: 4}
-	require.Equal(t, usual, ticksUntilCount(Tick{Slowdown: 4}))
-	require.Equal(t, usual, ticksUntilCount(Tick{ShortOfCPU: true}))
-	require.Equal(t, 4*usual, ticksUntilCount(busy))
-	require.Equal(t, usual, ticksUntilCount(busy, CountExactly{RegionID: 1}), "the keyspace is full")
-}

@@ -8,6 +8,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/pairlease"
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
@@ -40,8 +41,8 @@ type contact struct {
 	passive
 	// leaderSeenAt is the tick of the last message from a leader, and lastQueryAt the tick of the last question.
 	leaderSeenAt, lastQueryAt uint64
-	// cover is a follower's part in a pair lease (pair_hold.go).
-	cover cover
+	// cover is a follower's part in a pair lease (pair_lease.go).
+	cover pairlease.Cover
 	// confVer is the highest conf_ver in messages from peers for which this peer is a member.
 	confVer uint64
 	// maybeStale is true if another region's peer waits for a part of the range, if the region was absorbed

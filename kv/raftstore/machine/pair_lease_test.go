@@ -9,16 +9,26 @@ import (
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/pairlease"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 )
 
 // newPairedTrio returns stores whose regions are covered by pair leases.
 func newPairedTrio(t *testing.T, regions uint64) trio {
 	stores := newTrio(t, regions)
-	for _, g := range stores {
-		g.raft.cfg.ManyAwake = int(regions)
-	}
 	stores.ticks(20)
+	return stores
+}
+
+// newUnpairedTrio returns stores with one region, whose followers grant no pair leases.
+func newUnpairedTrio(t *testing.T) trio {
+	stores := newPairedTrio(t, 1)
+	for _, g := range stores {
+		if g != stores.leaderOf(1) {
+			g.raft.cfg.LeaseDuration = 0
+		}
+	}
+	stores.ticks(40)
 	return stores
 }
 
@@ -88,7 +98,7 @@ func (g *rig) grantsPreVote() bool {
 	})
 }
 
-func TestAPairLeaseReplacesHeartbeatsForASpan(t *testing.T) {
+func TestAPairLeaseReplacesHeartbeatsForItsDuration(t *testing.T) {
 	s := newPair(t)
 	view := s.leader.views[1]
 	s.renewFor(1500)
@@ -97,7 +107,7 @@ func TestAPairLeaseReplacesHeartbeatsForASpan(t *testing.T) {
 	s.renewFor(900)
 	require.True(t, s.hasLease())
 	s.renewFor(100)
-	require.False(t, s.hasLease(), "the rest of the span allows for the drift of the clocks")
+	require.False(t, s.hasLease(), "the rest of the duration allows for the drift of the clocks")
 	s.renewFor(400)
 	require.False(t, s.wouldVote())
 	s.renewFor(100)
@@ -120,10 +130,10 @@ func TestAPairLeaseEndsBeforeItsHold(t *testing.T) {
 }
 
 // R17: after each of these events, the follower may vote although its store still grants leases.
-func TestANewEpochCoversNoRegion(t *testing.T) {
+func TestANewGenerationCoversNoRegion(t *testing.T) {
 	for name, event := range map[string]func(*pair){
 		"the hold expires":          func(s *pair) { s.wait(900) },
-		"another leader steps down": func(s *pair) { s.leader.raft.releaseFollowers() },
+		"another leader steps down": func(s *pair) { s.leader.raft.leases.Release() },
 		"the follower's store restarts": func(s *pair) {
 			old := s.follower
 			cfg := old.raft.cfg
@@ -147,9 +157,10 @@ func TestANewEpochCoversNoRegion(t *testing.T) {
 func TestAGrantForAnEarlierStartIsIgnored(t *testing.T) {
 	s := newPair(t)
 	request := s.request()
-	earlier := storemsg.LeaseRequest{Session: s.leader.raft.session(), SentAt: 1 << 40}
+	cfg := s.leader.raft.cfg
+	cfg.Seed--
+	earlier := pairlease.NewRequester(cfg.pairLeases()).Request(s.follower.raft.cfg.StoreID, true, 1<<40, 0)
 	storemsg.Bundle{Request: earlier}.Put(request)
-	s.leader.raft.cfg.Seed++
 	s.leader.run(Step{s.answer(request)})
 	s.wait(700)
 	require.False(t, s.hasLease())
@@ -201,15 +212,6 @@ func TestATransferDeletesTheExtension(t *testing.T) {
 	require.False(t, s.hasLease(), "only a heartbeat with the cancellation extends the lease")
 }
 
-func TestAnExtensionNeedsAMajorityOfVoters(t *testing.T) {
-	lease := new(pairLease)
-	lease.end.Store(1000)
-	e := &extension{needed: 2, followers: []coveredFollower{
-		{1, lease, 300, true}, {2, lease, 2000, true}, {3, lease, 500, true}, {4, lease, 2000, false},
-	}}
-	require.EqualValues(t, 500, e.end())
-}
-
 func TestALeaderThatStepsDownReleasesItsFollowers(t *testing.T) {
 	s := newPair(t)
 	s.leader.run(laterTerm(s.leader, eraftpb.MessageType_MsgAppendResponse))
@@ -232,12 +234,12 @@ func TestALeaderWhoseSuccessorFailsReleasesItsFollowers(t *testing.T) {
 		}
 		s.leader.run(later)
 		require.False(t, p.isLeader(), last)
-		require.Zero(t, m.leases.sessions, last)
+		require.True(t, m.leases.Binds(p.leading.former, s.leader.now), last)
 		for range 2 * m.cfg.ElectionTicks {
 			s.leader.run(Tick{})
 			s.renewFor(100)
 		}
-		s.renewFor(900) // the span has not ended
+		s.renewFor(900) // the cover has not ended
 		require.True(t, s.wouldVote(), last)
 	}
 }

@@ -9,11 +9,9 @@ import (
 // A region that is written to about once a second never hibernates. With thousands of these, ticks cost much
 // time, mostly because each peer's memory has left the processor's caches since its last tick. So the peers
 // that a pair lease covers (pair_lease.go) are ticked only once in an election timeout, and a leader sends
-// its heartbeat then; rare_ticks.go can make that interval longer. A peer receives the next tick again
+// its heartbeat then. A peer receives the next tick again
 //
-//   - when it has had work (markDirty). While the store is short of CPU, plain writes do not count as work,
-//     and followers then learn of a commit only with the next heartbeat.
-//   - when its last entry is not committed after a tick, because a heartbeat repairs the loss of an append.
+//   - when it has had work (markDirty), such as a write.
 //   - when any pair lease or hold of the store begins or ends, so that a failure is noticed in time.
 //   - while the requests for a hold are overdue, so that a follower wakes its leader before it campaigns.
 //   - while the store stalls or is about to stop.
@@ -35,22 +33,6 @@ type slowTicks struct {
 	toSkip, skipped uint32
 }
 
-// markWritten is markDirty for a step of a plain write, which needs no tick to continue.
-func (m *RaftMachine) markWritten(p *peer) {
-	toSkip := p.slow.toSkip
-	m.markDirty(p)
-	if m.groups.shortOfCPU {
-		p.slow.toSkip = toSkip
-	}
-}
-
-// skipsTick reports whether a peer may skip the current tick.
-func (m *RaftMachine) skipsTick(p *peer) bool {
-	w := &p.proposals
-	isLate := len(w.pending) > 0 && len(w.started) > 0 && m.now-w.started[len(w.started)-1].at > m.cfg.TickInterval
-	return p.slow.toSkip > 0 && !isLate
-}
-
 func (p *peer) skipTick() {
 	p.slow.toSkip--
 	p.slow.skipped++
@@ -64,7 +46,7 @@ func (m *RaftMachine) countSkipped(p *peer) {
 		p.node.AdvanceClock(min(uint64(skipped), p.ticks-p.contact.leaderSeenAt))
 	}
 	if p.followsByPair() {
-		p.node.ReportLeaderAlive(m.ticks - 1 - p.contact.cover.hold.renewedAt)
+		p.node.ReportLeaderAlive(m.ticks - 1 - p.contact.cover.RenewedAt())
 	}
 }
 
@@ -84,9 +66,6 @@ func (p *peer) every(interval int) bool {
 // announces its last commit. The region's ID spreads the peers over the ticks.
 func (m *RaftMachine) ticksToSkip(p *peer, sentHeartbeat bool) uint32 {
 	interval := uint64(m.cfg.ElectionTicks)
-	if m.hasRareTicks(p) {
-		interval *= rareTimeouts
-	}
 	ticks := interval - (m.ticks+p.regionID)%interval
 	next := m.now + Instant(ticks)*m.cfg.TickInterval
 	if !p.dirty && (m.followsByPairUntil(p, next) || sentHeartbeat && m.mayDelayHeartbeat(p, next)) {
@@ -99,18 +78,13 @@ func (m *RaftMachine) ticksToSkip(p *peer, sentHeartbeat bool) uint32 {
 // heartbeats until a time. A follower must not skip beyond that: all skipped ticks would count as silence at
 // once, and it could campaign before it has sent a wake-up to a leader that only hibernates.
 func (m *RaftMachine) followsByPairUntil(p *peer, next Instant) bool {
-	if !p.followsByPair() {
-		return false
-	}
-	c := &p.contact.cover
-	isRenewed := !c.hold.ended && m.ticks-c.hold.renewedAt < m.callAfter()
-	return isRenewed && next+m.cfg.VoteHold() <= c.limit
+	return p.followsByPair() && m.holds.Renews(p.contact.cover, m.ticks, next)
 }
 
 // mayDelayHeartbeat reports whether neither a leader's lease nor any follower needs a heartbeat before a
 // time.
 func (m *RaftMachine) mayDelayHeartbeat(p *peer, next Instant) bool {
-	if !p.leading.extension.covers(m.now) || p.node.Raft.LeadTransferee() != raft.None {
+	if !p.leading.extension.Covers(m.now) || p.node.Raft.LeadTransferee() != raft.None {
 		return false
 	}
 	for _, q := range p.region.Peers {
@@ -125,11 +99,9 @@ func (m *RaftMachine) mayDelayHeartbeat(p *peer, next Instant) bool {
 // probe. A follower on a store that is down needs none: when the store returns, its first grant ends the
 // skipping.
 func (m *RaftMachine) needsHeartbeat(p *peer, q *metapb.Peer, next Instant) bool {
-	lease := m.leases.from(q.StoreId)
-	if lease == nil {
-		return m.followerSilence(p, q.Id) <= m.spanTicks()
+	if !m.leases.HasLeaseFrom(q.StoreId) {
+		return m.followerSilence(p, q.Id) <= m.cfg.coverTicks()
 	}
-	f, progress := p.leading.extension.find(q.Id, m.now), p.node.Raft.Prs[q.Id]
-	covered := f != nil && f.lease == lease && next < f.limit
+	covered, progress := p.leading.extension.Renews(q.Id, m.now, next), p.node.Raft.Prs[q.Id]
 	return !covered || progress == nil || progress.State != raft.ProgressReplicate
 }

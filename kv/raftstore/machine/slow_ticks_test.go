@@ -8,19 +8,17 @@ import (
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/pairlease"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
+	"github.com/shoal-kv/shoal/proto/region"
+	"github.com/shoal-kv/shoal/raft"
 )
 
-func (g *rig) tickShortOfCPU() {
+// tickAlone runs a tick, and delivers no message.
+func (g *rig) tickAlone() {
 	g.now += 100
-	g.run(Tick{ShortOfCPU: true})
-}
-
-func (stores trio) tickShortOfCPU() []*raft_serverpb.RaftMessage {
-	for _, g := range stores {
-		g.tickShortOfCPU()
-	}
-	return stores.exchange()
+	g.run(Tick{})
 }
 
 // countTicks runs 40 ticks, and returns the number of those that each store's peer of region 1 has not
@@ -38,53 +36,30 @@ func (stores trio) countTicks(tick func()) (counts [3]int) {
 }
 
 func TestCoveredPeersSkipTicks(t *testing.T) {
-	for name, c := range map[string]struct {
-		change func(*RaftMachine)
-		ticks  int
-	}{
-		"many awake peers": {func(*RaftMachine) {}, 4},
-		"slightly fewer":   {func(m *RaftMachine) { m.cfg.ManyAwake++ }, 4},
-		"few awake peers":  {func(m *RaftMachine) { m.cfg.ManyAwake *= 2 }, 40},
-		"no bundles":       {func(m *RaftMachine) { m.cfg.Bundles = false }, 40},
-	} {
-		stores := newPairedTrio(t, 3)
+	for _, regions := range []uint64{1, 30} {
+		stores := newPairedTrio(t, regions)
 		for _, g := range stores {
-			c.change(g.raft)
 			g.raft.cfg.HibernateTicks = 1000 // followers would send wake-ups
 		}
 		leader := stores.leaderOf(1)
 		tick := func() {
 			for _, m := range stores.ticks(1) {
-				require.Equal(t, name != "no bundles", storemsg.IsBundle(m), "%s: %v", name, m)
+				require.True(t, storemsg.IsBundle(m), "%v", m)
 			}
-			require.True(t, leader.views[1].HasLease(leader.now+400), name)
+			require.True(t, leader.views[1].HasLease(leader.now+400))
 		}
 		stores.countTicks(tick)
-		require.Equal(t, [3]int{c.ticks, c.ticks, c.ticks}, stores.countTicks(tick), name)
+		require.Equal(t, [3]int{4, 4, 4}, stores.countTicks(tick))
 		require.Equal(t, leader.raft.ticks, leader.raft.peers[1].ticks, "timeouts count the skipped ticks too")
 	}
 }
 
 func TestAFollowerWithoutPairLeasesKeepsItsHeartbeats(t *testing.T) {
 	stores := newPairedTrio(t, 1)
-	stores.followerAfterHeartbeat().raft.cfg.ManyAwake = 0
+	stores.followerAfterHeartbeat().raft.cfg.LeaseDuration = 0
 	stores.ticks(10)
 	counts := stores.countTicks(func() { stores.ticks(1) })
 	require.Equal(t, 40, counts[stores.leaderOf(1).raft.cfg.StoreID-1])
-}
-
-func TestACommitIsAnnouncedLaterOnlyWhileCPUIsShort(t *testing.T) {
-	for short, want := range map[bool]int{false: 2, true: 10} {
-		stores := newPairedTrio(t, 1)
-		leader, follower := stores.leaderOf(1), stores.followerAfterHeartbeat()
-		leader.raft.groups.shortOfCPU = short
-		leader.run(leader.put("a", 1, func(err error) { require.NoError(t, err) }))
-		stores.exchange()
-		stores.ticks(want - 1)
-		require.False(t, follower.has("a"))
-		stores.ticks(1)
-		require.True(t, follower.has("a"))
-	}
 }
 
 func TestALeaderThatSkipsTicksReportsAsOften(t *testing.T) {
@@ -92,7 +67,7 @@ func TestALeaderThatSkipsTicksReportsAsOften(t *testing.T) {
 	leader := stores.leaderOf(1)
 	leader.raft.cfg.RegionHeartbeatTicks, leader.rounds = 20, nil
 	for range 200 {
-		stores.tickShortOfCPU()
+		stores.ticks(1)
 	}
 	reports := 0
 	for _, round := range leader.rounds {
@@ -105,7 +80,7 @@ func TestTheLossOfItsLeaderEndsAPeersSkipping(t *testing.T) {
 	follower := newPair(t).follower
 	p := follower.raft.peers[1]
 	require.NotZero(t, p.slow.toSkip)
-	follower.tickShortOfCPU()
+	follower.tickAlone()
 	follower.run(laterTerm(follower, eraftpb.MessageType_MsgAppendResponse))
 	require.Zero(t, p.slow.toSkip)
 }
@@ -113,7 +88,7 @@ func TestTheLossOfItsLeaderEndsAPeersSkipping(t *testing.T) {
 // ticksUntilCampaign counts the ticks until a follower that hears nothing campaigns.
 func ticksUntilCampaign(follower *rig) int {
 	for n := 1; ; n++ {
-		follower.tickShortOfCPU()
+		follower.tickAlone()
 		for _, m := range follower.sent {
 			if m.Message.GetMsgType() == eraftpb.MessageType_MsgRequestPreVote {
 				return n
@@ -124,7 +99,7 @@ func ticksUntilCampaign(follower *rig) int {
 
 // The election timeout counts from the last request for the pair lease, as it would from a heartbeat.
 func TestSkippedTicksDoNotChangeTheTimeOfAnElection(t *testing.T) {
-	want := ticksUntilCampaign(newTrio(t, 1).followerAfterHeartbeat())
+	want := ticksUntilCampaign(newUnpairedTrio(t).followerAfterHeartbeat())
 	for requests := range 5 {
 		stores := newPairedTrio(t, 1)
 		follower := stores.followerAfterHeartbeat()
@@ -163,8 +138,8 @@ func TestAFollowerSkipsNoTicksWhileTheRequestsAreOverdue(t *testing.T) {
 		m := s.follower.raft
 		m.ticks += phase
 		s.answer(s.request())
-		for range m.callAfter() {
-			s.follower.tickShortOfCPU()
+		for range m.cfg.callAfter() {
+			s.follower.tickAlone()
 		}
 		require.Zero(t, m.peers[1].slow.toSkip, "phase %d", phase)
 	}
@@ -188,11 +163,83 @@ func TestATransferUnderAPairLeaseEndsInTime(t *testing.T) {
 func TestALeaderWithoutALeaseSkipsNoTicks(t *testing.T) {
 	leader := newPair(t).leader
 	for leader.views[1].HasLease(leader.now) {
-		leader.tickShortOfCPU()
+		leader.tickAlone()
 	}
 	for range 4 {
 		require.Zero(t, leader.raft.peers[1].slow.skipped)
-		leader.tickShortOfCPU()
+		leader.tickAlone()
 	}
 	require.True(t, leader.views[1].IsLeader)
+}
+
+// ticks runs ticks on both stores, and drops their messages to the third.
+func (s pair) ticks(n int) {
+	deliver := func(from, to *rig) {
+		sent := from.sent
+		from.sent = nil
+		for _, m := range sent {
+			if m.ToPeer.StoreId == to.raft.cfg.StoreID {
+				to.run(Step{m})
+			}
+		}
+	}
+	for range n {
+		s.wait(100)
+		s.leader.run(Tick{})
+		s.follower.run(Tick{})
+		deliver(s.leader, s.follower)
+		deliver(s.follower, s.leader)
+	}
+}
+
+// A follower's last message is as old as its last heartbeat. That must not count as silence.
+func TestPeersThatSkipTicksCountAsAlive(t *testing.T) {
+	stores := newPairedTrio(t, 1)
+	leader, follower := stores.leaderOf(1), stores.followerAfterHeartbeat()
+	stores.ticks(leader.raft.cfg.ElectionTicks - 1)
+	m, p := leader.raft, leader.raft.peers[1]
+	require.NoError(t, m.checkMajorityLives(p, p.region))
+	require.Less(t, follower.raft.leaderSilence(follower.raft.peers[1]), uint64(m.cfg.ElectionTicks))
+	living := pair{leader, follower}
+	living.ticks(downAfter * m.cfg.ElectionTicks)
+	require.Empty(t, m.downPeers(p))
+	living.ticks(m.cfg.ElectionTicks)
+	require.Len(t, m.downPeers(p), 1)
+}
+
+func TestNoRuleTakesSkippedTicksForSilence(t *testing.T) {
+	stores := newPairedTrio(t, 1)
+	leader, follower := stores.leaderOf(1), stores.followerAfterHeartbeat()
+	stores.ticks(leader.raft.cfg.ElectionTicks - 1)
+	leading, following := leader.raft.peers[1], follower.raft.peers[1]
+
+	leader.raft.cfg.LogGC.Silence = uint64(leader.raft.cfg.ElectionTicks / 2)
+	leading.node.Raft.Prs[following.id].Match--
+	allHave, _ := leader.raft.allHave(leading)
+	require.Less(t, allHave, leading.applied.Index, "the log keeps what the follower lacks")
+
+	leader.raft.leases = pairlease.NewRequester(leader.raft.cfg.pairLeases())
+	member := region.FindPeer(leading.region, following.id)
+	require.True(t, leader.raft.needsHeartbeat(leading, member, leader.now), "its store is not down")
+
+	var refusal error
+	follower.run(Recover{&apply.RecoverRequest{
+		RegionID: 1, PeerID: following.id, Seen: following.confVer(), Next: 1000, Done: func(err error) { refusal = err },
+	}})
+	require.ErrorContains(t, refusal, "has not lost its majority")
+
+	following.damage.stuck = true
+	require.Equal(t, raft.StallApply, follower.raft.stallOf(following), "a peer that lacks data does not campaign")
+}
+
+func TestALeaderSoonRepeatsALostAppend(t *testing.T) {
+	stores := newPairedTrio(t, 1)
+	leader, answered := stores.leaderOf(1), false
+	stores.followerAfterHeartbeat()
+	leader.run(leader.put("a", 1, func(err error) { answered = err == nil }))
+	leader.sent = nil
+	for range 4 {
+		stores.ticks(1)
+	}
+	require.True(t, answered)
 }

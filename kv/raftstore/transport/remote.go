@@ -30,7 +30,6 @@ type remote struct {
 	transport *Transport
 	storeID   uint64
 	queue     *queue
-	piggyback piggyback
 
 	mu      sync.Mutex
 	address string // the last known one
@@ -38,7 +37,7 @@ type remote struct {
 
 func newRemote(t *Transport, storeID uint64) *remote {
 	q := newQueue(t.opts.Limits.QueueMessages, t.opts.Limits.QueueBytes)
-	return &remote{transport: t, storeID: storeID, queue: q, piggyback: piggyback{queue: q}}
+	return &remote{transport: t, storeID: storeID, queue: q}
 }
 
 func (r *remote) run() {

@@ -28,9 +28,6 @@ func (s *Storage) ServeClosed(closed ClosedAt) { s.closed = closed }
 // the region.
 func (s *Storage) ClosedAt(at storage.Target) (ts uint64, leads bool, err error) {
 	v, ts, _, err := s.closedView(at)
-	if err == nil && !v.IsLeader {
-		s.router.NoteFollowerRead()
-	}
 	return ts, err == nil && v.IsLeader, err
 }
 
@@ -125,11 +122,8 @@ func (s *Storage) snapshotLed(before []*machine.RegionView) (engine.Snapshot, []
 		return nil, nil
 	}
 	snap := s.state.NewSnapshot()
-	answered, after := make([]uint64, len(before)), make([]*machine.RegionView, len(before))
+	after := make([]*machine.RegionView, len(before))
 	for i, v := range before {
-		// The index comes first. If it belongs to a later term or range, the view shows that, and the region is
-		// skipped.
-		answered[i] = v.Answered()
 		after[i] = s.router.View(v.Region.Id)
 	}
 	now, led := s.clock(), make([]machine.Led, 0, len(before))
@@ -138,10 +132,7 @@ func (s *Storage) snapshotLed(before []*machine.RegionView) (engine.Snapshot, []
 			continue
 		}
 		if applied, err := appliedBetween(snap, before[i], v); err == nil { // after an error the timestamp does not move
-			led = append(led, machine.Led{
-				RegionView: v, Applied: applied, Ahead: max(answered[i], applied) - applied,
-				Leased: v.StillLeased(before[i], now),
-			})
+			led = append(led, machine.Led{RegionView: v, Applied: applied, Leased: v.StillHolds(before[i], now)})
 		}
 	}
 	return snap, led

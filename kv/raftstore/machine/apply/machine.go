@@ -25,8 +25,7 @@ import (
 
 // Work is a request of a RaftMachine to the apply machine about one region. Exactly one of Entries, Install,
 // ClearMarker, Recover, Destroy, Merge, Yield, Log, Observe, HashParts, Finding and Create is set, except
-// that Recover includes the Entries that must be applied before it. A Work with Locks comes from the shell,
-// and has no other field.
+// that Recover includes the Entries that must be applied before it.
 type Work struct {
 	RegionID, PeerID uint64
 	Entries          []eraftpb.Entry
@@ -60,8 +59,6 @@ type Work struct {
 	Finding *Finding
 	// Create is a new region (op_create.go). This request comes from the store's owner.
 	Create *metapb.Region
-	// Locks is the result of Effects.FindLocks.
-	Locks *FoundLocks
 }
 
 // Waiting is an entry with the callers of its parts, in the order of the parts.
@@ -129,11 +126,9 @@ type Effects struct {
 	// Ingest are the tables whose content is added with the batch, atomically and durably.
 	Ingest []string
 	// Hash requests a snapshot of the engine directly after this batch, and is the job that uses it.
-	Hash *ComputeHash
-	// FindLocks is a job that the shell starts after this batch (stored_locks.go).
-	FindLocks *FindLocks
-	Reply     []Reply
-	Mail      []Addressed
+	Hash  *ComputeHash
+	Reply []Reply
+	Mail  []Addressed
 	// Observed are the reports to the observers of regions. They alias the applied entries.
 	Observed []Observed
 }
@@ -187,10 +182,6 @@ func (m *Machine) Handle(tasks []Work, unsorted engine.Batch) (Effects, []Work) 
 	batch := &m.sorted
 	for len(tasks) > 0 && batch.Size() < maxBatch {
 		t := &tasks[0]
-		if batch.locks.take(t.Locks) {
-			tasks = tasks[1:]
-			continue
-		}
 		if t.Install != nil && t.Install.KeepsLog && !m.renewable(t) {
 			round.Mail = append(round.Mail, Addressed{
 				RegionID: t.RegionID, Mail: Renewed{RegionID: t.RegionID, PeerID: t.PeerID, At: t.Install.At, Refused: true},
@@ -252,7 +243,6 @@ func (m *Machine) Handle(tasks []Work, unsorted engine.Batch) (Effects, []Work) 
 	}
 	m.finish(&round, batch)
 	batch.finish()
-	batch.locks.endBatch(&round)
 	batch.Batch = nil
 	return round, tasks
 }

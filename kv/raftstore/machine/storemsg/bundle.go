@@ -16,16 +16,18 @@ const MaxBundle = 1024
 // (bundles.go in package machine). It belongs to no region, so its region is 0.
 //
 // Its encoding consists of varints: the numbers of heartbeats and of responses, the fields of each, and the
-// fields of the request and the grant, unless both are zero. A later release can append more after these,
-// which this release ignores.
+// fields of the request and the grant, unless both are zero. The worker follows them, unless it is 0. A later
+// release can append more after the worker, which this release ignores.
 type Bundle struct {
 	Heartbeats []Heartbeat
 	Responses  []HeartbeatResponse
 	Request    LeaseRequest
 	Grant      LeaseGrant
+	// Worker is the raft worker that has sent the request or the grant.
+	Worker uint64
 }
 
-// LeaseRequest requests a pair lease (pair_lease.go in package machine). The zero value requests nothing.
+// LeaseRequest requests a pair lease (package pairlease). The zero value requests nothing.
 type LeaseRequest struct {
 	// Session changes when the sender restarts, or releases its followers. SentAt is a reading of its clock.
 	Session, SentAt uint64
@@ -34,11 +36,11 @@ type LeaseRequest struct {
 // LeaseGrant repeats a request, and grants it. The zero value grants nothing.
 type LeaseGrant struct {
 	LeaseRequest
-	// Epoch changes whenever a follower on the granting store may have been free to vote.
-	Epoch uint64
+	// Generation changes whenever a follower on the granting store may have been free to vote.
+	Generation uint64
 	// Hold is the time after the request for which the followers hold their votes. For each follower, this
-	// ends at the latest Span after the last heartbeat that it has answered in this epoch.
-	Hold, Span uint64
+	// ends at the latest Duration after the last heartbeat that it has answered in this generation.
+	Hold, Duration uint64
 }
 
 // Heartbeat is a heartbeat of one region.
@@ -71,7 +73,10 @@ func (b Bundle) Put(m *raft_serverpb.RaftMessage) {
 		out = appendNumbers(out, uint64(h.Stall))
 	}
 	if g := b.Grant; b.Request != (LeaseRequest{}) || g != (LeaseGrant{}) {
-		out = appendNumbers(out, b.Request.Session, b.Request.SentAt, g.Session, g.SentAt, g.Epoch, g.Hold, g.Span)
+		out = appendNumbers(out, b.Request.Session, b.Request.SentAt, g.Session, g.SentAt, g.Generation, g.Hold, g.Duration)
+		if b.Worker != 0 {
+			out = appendNumbers(out, b.Worker)
+		}
 	}
 	m.ExtraMsg, m.ExtraCtx = &raft_serverpb.ExtraMessage{Type: TypeBundle}, out
 }
@@ -102,7 +107,10 @@ func decodeBundle(data []byte) (Message, error) {
 		h.Stall = raft.Stall(min(stall, uint64(raft.StallWrite)))
 	}
 	if g := &b.Grant; len(r.rest) > 0 {
-		r.read(&b.Request.Session, &b.Request.SentAt, &g.Session, &g.SentAt, &g.Epoch, &g.Hold, &g.Span)
+		r.read(&b.Request.Session, &b.Request.SentAt, &g.Session, &g.SentAt, &g.Generation, &g.Hold, &g.Duration)
+	}
+	if !r.failed && len(r.rest) > 0 {
+		r.read(&b.Worker)
 	}
 	if r.failed {
 		return nil, errors.Annotate(ErrMalformed, "a bundle lacks some of its numbers")

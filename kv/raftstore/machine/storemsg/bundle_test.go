@@ -17,6 +17,7 @@ func bundle() Bundle {
 		}}},
 		LeaseRequest{21, 22},
 		LeaseGrant{LeaseRequest{23, 24}, 25, 26, 27},
+		0,
 	}
 }
 
@@ -29,7 +30,7 @@ func TestTheEncodingOfABundle(t *testing.T) {
 	regions := []byte{1, 1, 1, 2, 3, 4, 5, 6, 7, 8, 11, 12, 13, 14, 15, 16, 17, 0xac, 2, 2}
 	require.Equal(t, append(regions, 21, 22, 23, 24, 25, 26, 27), whole)
 
-	for _, m.ExtraCtx = range [][]byte{whole, append(whole, "from a later release"...)} {
+	for _, m.ExtraCtx = range [][]byte{whole, append(whole, "\x00from a later release"...)} {
 		own, err := Decode(&m)
 		require.NoError(t, err)
 		require.Equal(t, bundle(), own)
@@ -43,6 +44,18 @@ func TestTheEncodingOfABundle(t *testing.T) {
 			require.ErrorIs(t, err, ErrMalformed, "%d bytes", n)
 		}
 	}
+}
+
+func TestABundleEndsWithItsWorker(t *testing.T) {
+	var plain, m raft_serverpb.RaftMessage
+	b := bundle()
+	b.Put(&plain)
+	b.Worker = 2
+	b.Put(&m)
+	require.Equal(t, append(plain.ExtraCtx, 2), m.ExtraCtx)
+	own, err := Decode(&m)
+	require.NoError(t, err)
+	require.Equal(t, b, own)
 }
 
 func TestABundleHasALimit(t *testing.T) {

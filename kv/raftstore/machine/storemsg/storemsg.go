@@ -25,12 +25,6 @@ const (
 	TypeBundle      raft_serverpb.ExtraMessageType = 1_000_004
 )
 
-// IsHeartbeat reports whether m is one of the messages that stores exchange at regular intervals: a Bundle or
-// a Liveness.
-func IsHeartbeat(m *raft_serverpb.RaftMessage) bool {
-	return IsBundle(m) || m.ExtraMsg.GetType() == TypeLiveness
-}
-
 // ErrMalformed means that no build of shoal wrote the message.
 var ErrMalformed = errors.New("malformed message between stores")
 

@@ -1,0 +1,74 @@
+package machine
+
+// The writes of all regions are proposed in batches. A batch takes all writes that wait, and the next one
+// starts when all its entries are decided. So a lone write never waits, and batches grow with the load.
+//
+// In addition to its own bytes, a write costs a share of its entry (a raft message to each follower, an
+// acknowledgement, an applied index) and a share of the round that processes it (a wake-up of every worker on
+// the way, a sync, a frame between stores). A batch has one entry for each region, one sync of the log, and
+// one frame to each other store. A region with so many writes that these costs no longer matter
+// (worthAnEntry) waits for no batch.
+
+// maxBatchWait is the longest time for which a batch delays the next one. It matters when a region has lost
+// its quorum. Such a region delays only one batch, because it joins no other before its entry is decided. The
+// limit must be far above the time of a batch under overload, or batches shrink just when they save most.
+const maxBatchWait = 100_000_000 // 100 ms
+
+// writeBatch is the state of a RaftMachine's batches.
+type writeBatch struct {
+	// number and began describe the last batch, and undecided counts its entries without an outcome.
+	number    uint64
+	began     Instant
+	undecided int
+	// waiting are the peers whose writes wait for the next batch. open is true while they propose them.
+	waiting []*peer
+	open    bool
+}
+
+// holds reports whether a peer's writes must wait for the next batch, and adds the peer to it.
+func (b *writeBatch) holds(p *peer) bool {
+	if b.open || p.proposals.worthAnEntry() {
+		return false
+	}
+	if !p.proposals.awaitsBatch {
+		p.proposals.awaitsBatch = true
+		b.waiting = append(b.waiting, p)
+	}
+	return true
+}
+
+// proposeBatch proposes the next batch if it is due. Otherwise it sets the round's Wake to the due time.
+func (m *RaftMachine) proposeBatch() {
+	b := &m.batch
+	if len(b.waiting) == 0 || m.stopped {
+		return
+	}
+	if due := b.began + maxBatchWait; b.undecided > 0 && m.now < due {
+		m.wakeAt(due)
+		return
+	}
+	for _, p := range b.waiting {
+		p.proposals.awaitsBatch = false
+		m.list(p)
+	}
+	clear(b.waiting)
+	*b = writeBatch{number: b.number + 1, began: m.now, waiting: b.waiting[:0], open: true}
+	m.processAll()
+	b.open = false
+}
+
+// join counts a peer's new entry, and returns the number of its batch, or 0 if no batch waits for it.
+func (b *writeBatch) join(p *peer) uint64 {
+	if !b.open || len(p.proposals.pending) > 0 {
+		return 0
+	}
+	b.undecided++
+	return b.number
+}
+
+// decided counts an entry whose outcome is known, or no longer depends on this leader.
+func (b *writeBatch) decided(e *pendingEntry) {
+	if e.batch != 0 && e.batch == b.number {
+		b.undecided--
+	}
+}
