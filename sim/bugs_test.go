@@ -144,7 +144,7 @@ var bugs = []bug{
 		broken: `		if e.Index == at.Index {`,
 		also: &bug{
 			file:   "kv/raftstore/machine/op_write.go",
-			old:    "	for _, e := range p.proposals.pending {\n		m.groups.decided(&e, m.now)\n		for _, done := range e.Done {\n			m.reply(done, region.ErrUndetermined)\n		}\n	}\n	p.proposals.pending = nil\n",
+			old:    "	for _, e := range p.proposals.pending {\n		m.batch.decided(&e)\n		for _, done := range e.Done {\n			m.reply(done, region.ErrUndetermined)\n		}\n	}\n	p.proposals.pending = nil\n",
 			broken: "",
 		},
 	},
@@ -155,8 +155,8 @@ var bugs = []bug{
 	},
 	{
 		name: "acknowledged-when-proposed", pitfall: "S25", file: "kv/raftstore/machine/op_write.go",
-		old:    `		m.pend(p, p.proposals.take(n), version)`,
-		broken: "		for _, done := range p.proposals.take(n) {\n			m.reply(done, nil)\n		}\n		m.pend(p, nil, version)",
+		old:    `		m.pend(p, p.proposals.take(n), m.batch.join(p))`,
+		broken: "		for _, done := range p.proposals.take(n) {\n			m.reply(done, nil)\n		}\n		m.pend(p, nil, m.batch.join(p))",
 	},
 	{
 		name: "undetermined-called-rejected", pitfall: "S25", file: "kv/raftstore/machine/op_write.go",

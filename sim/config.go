@@ -75,9 +75,6 @@ type Config struct {
 	Weather world.Weather
 	// RaftWorkers is the number of raft workers of each store; 0 means 1.
 	RaftWorkers int
-	// ScriptPairLeases lets the requests for pair leases arrive in a script. Other scripts lose them, so that
-	// the loss of a region's heartbeats ends its lease.
-	ScriptPairLeases bool
 }
 
 // Default returns a cluster without faults. Its limits are small, so that regions, logs and snapshots change

@@ -166,6 +166,7 @@ func RunScript(text string, sink func(world.Entry)) (Result, error) {
 	}
 	cfg := Default(1)
 	cfg.Clients, cfg.Replicas = 0, cfg.Stores
+	pairLeases := false
 	scan := bufio.NewScanner(strings.NewReader(text))
 	for s.line = 1; scan.Scan(); s.line++ {
 		words := strings.Fields(strings.SplitN(scan.Text(), "#", 2)[0])
@@ -176,7 +177,10 @@ func RunScript(text string, sink func(world.Entry)) (Result, error) {
 		switch {
 		case s.c == nil && words[0] == "begin":
 			s.c = New(cfg, sink)
+			s.c.pairLeases = pairLeases
 			err = s.begin()
+		case s.c == nil && strings.Join(words, " ") == "pairs on":
+			pairLeases = true
 		case s.c == nil:
 			err = configure(&cfg, words)
 		default:
@@ -223,8 +227,6 @@ func configure(cfg *Config, words []string) error {
 		if !on {
 			cfg.Machine.LeaseDuration = 0
 		}
-	case "pairs":
-		cfg.ScriptPairLeases = on
 	case "ttl":
 		cfg.TTL = on
 	case "txn":

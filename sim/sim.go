@@ -132,6 +132,9 @@ type Cluster struct {
 	// filter, if not nil, handles raft messages before the network. If it returns false, the network does not
 	// deliver the message.
 	filter func(from, to *store, m *raft_serverpb.RaftMessage, deliver func()) bool
+	// pairLeases lets the requests for pair leases pass the filter. Most scripts lose them, so that the loss of
+	// a region's heartbeats ends its lease.
+	pairLeases bool
 }
 
 // New creates a cluster of stores that are down. sink receives the events from now on; it may be nil.

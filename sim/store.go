@@ -240,8 +240,9 @@ func (s *store) open() (err error) {
 	}
 	s.running = cfg.Settings
 	s.st, err = raftstore.Open(raftstore.Options{
-		Machine: cfg, RaftWorkers: max(1, s.c.cfg.RaftWorkers), Limits: s.c.cfg.Limits, Tick: s.settings.tick, Stats: s.disk.Stats,
-		Disk: s.opened, Transport: s, Scheduler: s, Clock: func() machine.Instant { return machine.Instant(s.p.Monotonic()) },
+		Machine: cfg, RaftWorkers: max(1, s.c.cfg.RaftWorkers), Limits: s.c.cfg.Limits, Tick: s.settings.tick,
+		Stats: s.disk.Stats, Disk: s.opened, Transport: s, Scheduler: s,
+		Clock:  func() machine.Instant { return machine.Instant(s.p.Monotonic()) },
 		Logger: zap.NewNop(), Metrics: s.metrics,
 		Watch:    raftstore.Watch{Round: s.watchRound, Apply: s.watchApply},
 		Observed: func(reports []apply.Observed) { s.feeds.observed(reports) },
@@ -323,7 +324,7 @@ func (s *store) ended(err error) {
 // Send implements raftstore.Transport. Messages are encoded as on a real connection.
 func (s *store) Send(msgs []*raft_serverpb.RaftMessage) {
 	if s.c.filter != nil {
-		msgs = splitBundles(msgs, s.c.cfg.ScriptPairLeases)
+		msgs = splitBundles(msgs, s.c.pairLeases)
 	}
 	for _, m := range msgs {
 		b, err := m.Marshal()

@@ -109,8 +109,6 @@ type Config struct {
 	// CheckEmptyValue is called before a commit with an empty value, and its error rejects the commit. It may
 	// be nil.
 	CheckEmptyValue func(context.Context) error
-	// CPUBound reports whether the client's writes mostly wait for the stores' CPU. It may be nil.
-	CPUBound func() bool
 }
 
 // Client is safe for concurrent use if its Env is.

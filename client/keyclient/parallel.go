@@ -30,14 +30,8 @@ const maxParallelKeys, maxParallelKeyBytes = 16, 4 << 10
 // A prewrite fails at every newer record, whereas an atomic command can add to such a key or overwrite it. A
 // parallel commit also keeps the keys of the primary region locked for one more replicated write. So
 // additions never commit in parallel, and neither does a transaction that has had a conflict.
-//
-// A parallel commit also needs one more raft entry. While writes mostly wait for the stores' CPU, that entry
-// costs more time than the saved round trip.
 func (x *committer) mayCommitInParallel() bool {
 	if !x.upgraded.Load() || x.Repeated || len(x.Keys)+len(x.Ranges) > 0 || len(x.Writes) > maxParallelKeys {
-		return false
-	}
-	if x.config.CPUBound != nil && x.config.CPUBound() {
 		return false
 	}
 	size := 0

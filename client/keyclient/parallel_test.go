@@ -59,11 +59,6 @@ func TestWhatCommitsInParallel(t *testing.T) {
 		require.False(t, isParallel(c, e, txn), name)
 	}
 
-	for _, cpuBound := range []bool{true, false} {
-		c.config.CPUBound = func() bool { return cpuBound }
-		require.Equal(t, !cpuBound, isParallel(c, e, writing("b", "z")), "CPU-bound: %t", cpuBound)
-	}
-
 	c, e = newScripted(bounding(nil))
 	for range 2 {
 		require.False(t, isParallel(c, e, writing("b", "z")), "no store has returned a bound")

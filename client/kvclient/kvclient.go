@@ -128,7 +128,7 @@ const openTimeout = 15 * time.Second
 // configure looks up the keyspace. It also gets a first timestamp, from which the age of snapshots counts.
 func (c *Client) configure(ctx context.Context, o Options) (config keyclient.Config, err error) {
 	scheduler := c.conn.Scheduler()
-	config = keyclient.Config{Cluster: scheduler.ClusterID(), Raw: o.Raw, CPUBound: c.conn.CPUBound}
+	config = keyclient.Config{Cluster: scheduler.ClusterID(), Raw: o.Raw}
 	if o.Keyspace != "" {
 		config.Version = keyspace.V2
 		if config.Keyspace, err = scheduler.KeyspaceID(ctx, o.Keyspace); err != nil {

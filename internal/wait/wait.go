@@ -1,5 +1,4 @@
-// Package wait (internal) has the pauses of shells: a sleep that ends with a context, a back-off, and the
-// rests of background work.
+// Package wait (internal) has the pauses of shells: a sleep that ends with a context, and a back-off.
 package wait
 
 import (

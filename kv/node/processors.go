@@ -12,7 +12,7 @@ const processorsVariable = "GOMAXPROCS"
 // that is a store calls it once. One of its threads usually waits for the disk, and keeps its processor until
 // the runtime notices the wait, which takes longer than many such waits last. With a single processor, no
 // read would be served in this time. EnsureProcessors does not override GOMAXPROCS from the environment. More
-// processors than cores would cost CPU time (docs/internals/decisions.md).
+// processors than cores would cost CPU time, because idle threads search for work.
 func EnsureProcessors() (cores int) {
 	cores = runtime.GOMAXPROCS(0)
 	if cores == 1 && os.Getenv(processorsVariable) == "" {

@@ -12,16 +12,11 @@ import (
 //
 //  1. The reads of one owner share freeTime in each freeEvery. Clients divide a long scan into many short
 //     pages, so the time of a single request would show nothing.
-//  2. After that, a read needs a place. There are fewer places than processors while point requests arrive.
-//     The read gives its place up after slice if others wait.
+//  2. After that, a read needs a place. There is one for each processor, but one less while point requests
+//     arrive. The read gives its place up after slice if others wait.
 //  3. Each owner has a queue, and the owners alternate, however many reads each of them has.
-//  4. One place is still too many if the store has one core, or if other processes use its cores. While point
-//     requests arrive at such a store, its reads pause after each slice, and longer while Go's scheduling
-//     latency is high.
-//  5. Short scans do not wait for commits, so many of them would take most of the CPU time from the writers.
-//     While the store is short of CPU, they give way: after 1 ms of their work, the owner's next ones wait
-//     3 ms for each write in progress, times the number of owners that read. They have no place meanwhile,
-//     so other owners' reads continue.
+//  4. One place is still too many if the store has one core. While point requests arrive at such a store, its
+//     reads pause after each slice.
 //
 // TimeSlices is a machine like the Executor: it does not block, it is not safe for concurrent use, and the
 // clock is an argument. The shell asks it before a read's first key, because a page may end before its first
@@ -31,10 +26,8 @@ type TimeSlices struct {
 	// OneCore is set if the store's processors share one core.
 	OneCore bool
 
-	places, running, waiting int
-	// reading counts the owners that have reads.
-	reading int
-	owners  map[string]*readOwner
+	processors, places, running, waiting int
+	owners                               map[string]*readOwner
 	// ring are the owners with waiting reads, in the order in which they get places.
 	ring []*readOwner
 	// pause is the length of the pauses, or 0. worked is the time that reads with a place have used since the
@@ -47,8 +40,6 @@ type readOwner struct {
 	// since is the start of the present period of freeEvery. used is the time that the owner's reads have run in
 	// this period.
 	used, since time.Duration
-	// writesUntil is the time until which its reads give way to writes.
-	writesUntil time.Duration
 	reads       int
 	queue       []*LongRead
 }
@@ -57,8 +48,6 @@ type readOwner struct {
 type LongRead struct {
 	// Wake is called once after each Wait, unless End comes first. It must not call TimeSlices.
 	Wake func()
-	// Writes is the number of writes to which the read gives way (rule 5).
-	Writes int
 
 	owner *readOwner
 	// seen is the time up to which the read's work is counted. The field until is the end of its slice.
@@ -82,22 +71,15 @@ const (
 	freeTime, freeEvery = time.Millisecond, 20 * time.Millisecond
 	slice               = time.Millisecond
 	maxWaitingReads     = 1024
-	// Pauses grow by pauseStep, and shrink ten times slower, because one calm interval may be an accident.
-	// longestPause leaves long reads a quarter of a core, so none starves.
-	pauseStep, longestPause = time.Millisecond, 3 * time.Millisecond
-	// giveWayFactor is the wait of rule 5 for each write, as a multiple of the work. It is above 1, because
-	// most of a short scan's cost lies outside its slice. maxGiveWay limits the wait.
-	giveWayFactor, maxGiveWay = 3, 30 * time.Millisecond
+	// oneCorePause is the pause of rule 4. It leaves long reads half of the core.
+	oneCorePause = slice
 	// manyOwners is the size of the map of owners at which Begin deletes the owners that have no reads.
 	manyOwners = 256
-	// lateAbove and lateBelow are scheduling latencies above which long reads get less time, and below which
-	// they get more.
-	lateAbove, lateBelow = time.Millisecond, time.Millisecond / 2
 )
 
 // NewTimeSlices returns the TimeSlices of a store with a number of processors.
 func NewTimeSlices(processors int) *TimeSlices {
-	return &TimeSlices{places: max(1, processors), owners: make(map[string]*readOwner)}
+	return &TimeSlices{processors: processors, places: max(1, processors), owners: make(map[string]*readOwner)}
 }
 
 // Begin adds a read of an owner. End must follow.
@@ -113,9 +95,6 @@ func (x *TimeSlices) Begin(r *LongRead, owner string, now time.Duration) {
 		}
 		o = &readOwner{name: owner, since: now}
 		x.owners[owner] = o
-	}
-	if o.reads == 0 {
-		x.reading++
 	}
 	o.reads++
 	r.owner, r.seen = o, now
@@ -163,18 +142,6 @@ func (x *TimeSlices) Pause(r *LongRead, now time.Duration) time.Duration {
 	return x.pause
 }
 
-// GiveWay returns how long a read must be idle before its first Check, or 0 (rule 5).
-func (x *TimeSlices) GiveWay(r *LongRead, now time.Duration) time.Duration {
-	x.count(r, now)
-	o := r.owner
-	idle := o.writesUntil - now
-	if r.Writes == 0 || o.used <= freeTime || idle < slice {
-		return 0
-	}
-	r.seen = o.writesUntil
-	return idle
-}
-
 // End removes a read, whether it waits or not.
 func (x *TimeSlices) End(r *LongRead, now time.Duration) {
 	if r.queued {
@@ -183,9 +150,6 @@ func (x *TimeSlices) End(r *LongRead, now time.Duration) {
 		x.count(r, now)
 	}
 	r.owner.reads--
-	if r.owner.reads == 0 {
-		x.reading--
-	}
 	if r.placed {
 		r.placed = false
 		x.running--
@@ -193,27 +157,17 @@ func (x *TimeSlices) End(r *LongRead, now time.Duration) {
 	}
 }
 
-// Adapt changes the number of places, and the pauses. processors are those of the store, and points is true
-// if point requests have arrived since the last call. late is the 99th percentile of the time that runnable
-// goroutines have recently waited for a processor.
-func (x *TimeSlices) Adapt(processors int, points bool, late, now time.Duration) {
-	most, shortest := processors-1, time.Duration(0)
-	if x.OneCore && points {
-		shortest = pauseStep
+// Adapt sets the number of places, and the pauses. points is true if point requests have arrived since the
+// last call.
+func (x *TimeSlices) Adapt(points bool, now time.Duration) {
+	places, pause := x.processors, time.Duration(0)
+	if points {
+		places--
 	}
-	switch {
-	case !points:
-		most, x.places, x.pause = processors, processors, 0
-	case late > lateAbove && x.places > 1:
-		x.places--
-	case late > lateAbove:
-		x.pause = min(x.pause+pauseStep, longestPause)
-	case late < lateBelow && x.pause > 0:
-		x.pause -= pauseStep / 10
-	case late < lateBelow && x.waiting > 0:
-		x.places++
+	if points && x.OneCore {
+		pause = oneCorePause
 	}
-	x.places, x.pause = max(1, min(x.places, most)), max(x.pause, shortest)
+	x.places, x.pause = max(1, places), pause
 	x.next(now)
 }
 
@@ -237,9 +191,6 @@ func (x *TimeSlices) count(r *LongRead, now time.Duration) {
 	}
 	if r.placed {
 		x.worked += work
-		// While one owner waits, the others work. So each of n owners must wait n times as long.
-		wait := work * time.Duration(giveWayFactor*r.Writes*x.reading)
-		o.writesUntil = min(max(o.writesUntil, now)+wait, now+maxGiveWay)
 	}
 	r.seen = now
 }

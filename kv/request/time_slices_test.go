@@ -51,30 +51,20 @@ func TestOwnersAlternate(t *testing.T) {
 	require.Equal(t, []string{"a"}, woken)
 	require.Equal(t, 5, x.Waiting())
 	x.End(first, 21*milli)
-	x.Adapt(3, false, 0, 22*milli)
+	x.processors = 3
+	x.Adapt(false, 22*milli)
 	require.Equal(t, []string{"a", "b", "c"}, woken)
 	require.Equal(t, 2, x.Waiting())
 }
 
 func TestPlacesDependOnPointRequests(t *testing.T) {
-	x := NewTimeSlices(4)
-	for _, c := range []struct {
-		points bool
-		late   time.Duration
-		want   int
-	}{
-		{true, 0, 3},
-		{true, 2 * milli, 2},
-		{true, 2 * milli, 1},
-		{true, 2 * milli, 1},
-		{true, 0, 1}, // nobody waits for another one
-		{false, 2 * milli, 4},
-	} {
-		x.Adapt(4, c.points, c.late, 0)
-		require.Equal(t, c.want, x.Places(), "%+v", c)
+	for processors, besidePoints := range map[int]int{4: 3, 1: 1} {
+		x := NewTimeSlices(processors)
+		x.Adapt(true, 0)
+		require.Equal(t, besidePoints, x.Places())
+		x.Adapt(false, 0)
+		require.Equal(t, processors, x.Places())
 	}
-	x.Adapt(1, true, milli, 0)
-	require.Equal(t, 1, x.Places())
 }
 
 // With one core, reads pause after a slice of work, which may be that of several pages. They do so only while
@@ -86,7 +76,7 @@ func TestOneCorePauses(t *testing.T) {
 	}{{true, true, milli}, {true, false, 0}, {false, true, 0}} {
 		x, woken := NewTimeSlices(2), []string{}
 		x.OneCore = c.oneCore
-		x.Adapt(2, c.points, 0, 0)
+		x.Adapt(c.points, 0)
 		first := begin(x, "a", 0, &woken)
 		require.Equal(t, Continue, x.Check(first, 2*milli))
 		require.Zero(t, x.Pause(first, 2*milli), "its slice has just begun")
@@ -97,55 +87,6 @@ func TestOneCorePauses(t *testing.T) {
 		require.Equal(t, c.want, x.Pause(second, 3*milli+milli/2), "%+v", c)
 		require.Equal(t, Continue, x.Check(second, 5*milli))
 		require.Zero(t, x.Pause(second, 5*milli), "a pause is no work")
-	}
-}
-
-// If goroutines are late beside a single place, its reads pause, up to a limit. The pauses end before there
-// are more places.
-func TestPausesDependOnLateness(t *testing.T) {
-	x, woken, now := NewTimeSlices(3), []string{}, 2*milli
-	read := begin(x, "a", 0, &woken)
-	require.Equal(t, Continue, x.Check(read, now))
-	for i, c := range []struct {
-		points      bool
-		late, pause time.Duration
-	}{
-		{true, 2 * milli, 0}, // two places
-		{true, 2 * milli, 0}, // one
-		{true, 2 * milli, milli},
-		{true, 2 * milli, 2 * milli},
-		{true, 2 * milli, 3 * milli},
-		{true, 2 * milli, 3 * milli},
-		{true, milli * 3 / 4, 3 * milli},
-		{true, 0, milli * 29 / 10},
-		{false, 2 * milli, 0},
-	} {
-		x.Adapt(3, c.points, c.late, now)
-		now += 5 * milli
-		require.Equal(t, Continue, x.Check(read, now))
-		require.Equal(t, c.pause, x.Pause(read, now), "step %d", i)
-	}
-}
-
-// Reads give way to writes only after the free time of their owner, for a limited time, and without a place.
-func TestReadsGiveWayToWrites(t *testing.T) {
-	for writes, want := range map[int]time.Duration{0: 0, 1: 6 * milli, 3: 18 * milli, 1000: maxGiveWay} {
-		x, woken := NewTimeSlices(1), []string{}
-		scan := func(owner string, now time.Duration) *LongRead {
-			r := begin(x, owner, now, &woken)
-			r.Writes = writes
-			return r
-		}
-		first, other := scan("a", 0), scan("b", 0) // two owners wait twice as long as one
-		require.Equal(t, Continue, x.Check(first, 2*milli))
-		x.End(first, 3*milli)
-		require.Equal(t, want, x.GiveWay(scan("a", 3*milli), 3*milli), "%d writes", writes)
-		require.Zero(t, x.GiveWay(other, 3*milli), "each owner waits for its own scans")
-
-		long := begin(x, "a", 3*milli, &woken)
-		require.Zero(t, x.GiveWay(long, 3*milli))
-		require.Equal(t, Continue, x.Check(long, 3*milli), "the place is free meanwhile")
-		require.Zero(t, x.GiveWay(scan("a", freeEvery), freeEvery), "there is new free time")
 	}
 }
 
@@ -182,7 +123,7 @@ func TestTimeSlicesAgainstRandomReads(t *testing.T) {
 				x.Begin(r, fmt.Sprint(rng.IntN(5)), now)
 				reads, state[r] = append(reads, r), Continue
 			case n == 3:
-				x.Adapt(1+rng.IntN(4), rng.IntN(2) == 0, time.Duration(rng.IntN(int(2*milli))), now)
+				x.Adapt(rng.IntN(2) == 0, now)
 			case len(reads) == 0:
 			case n < 7:
 				i := rng.IntN(len(reads))

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/shoal-kv/shoal/proto/atomicpb"
 	"github.com/shoal-kv/shoal/proto/fields"
 	"github.com/shoal-kv/shoal/rpc"
 )
@@ -23,7 +22,6 @@ type batchRequest struct {
 	commands []frame
 	ids      []uint64
 	size     int // in bytes
-	isWave   bool
 	// pooled is the copy of a large message, or nil. It returns to its pool after free, and after the calls with
 	// the message's commands have ended. So code that keeps a frame's key for longer must copy it. Only raw
 	// point commands refer to it: the generated code, which decodes all others, copies their keys and values.
@@ -56,7 +54,7 @@ var errOneWay = errors.NewNoStackError("server: a batch is received and its answ
 // codec needs, it makes this type a message.
 func (m *batchRequest) Reset() {
 	clear(m.commands) // release the last message's bytes
-	m.commands, m.ids, m.isWave = m.commands[:0], m.ids[:0], false
+	m.commands, m.ids = m.commands[:0], m.ids[:0]
 }
 
 // String describes the message for logs and errors.
@@ -110,8 +108,6 @@ func (m *batchRequest) decode(own []byte) error {
 			return m.appendPacked(field)
 		case num == idsField && typ == protowire.VarintType:
 			m.ids = append(m.ids, number)
-		case num == atomicpb.WaveField:
-			m.isWave = true
 		}
 		return nil
 	})

@@ -21,7 +21,6 @@ type batchResponse struct {
 	responses []byte // encoded field 1, repeated
 	ids       []uint64
 	feedback  *kvrpcpb.HealthFeedback // sent once, on request
-	load      uint64                  // transport_layer_load
 }
 
 // The field numbers of tikvpb.BatchCommandsResponse, of the raw responses (region_error and error have the
@@ -29,7 +28,6 @@ type batchResponse struct {
 const (
 	responsesField      = 1
 	responseIDsField    = 2
-	loadField           = 3
 	healthFeedbackField = 4
 
 	regionErrorField = 1
@@ -150,7 +148,7 @@ func (m *batchResponse) Reset() {
 	if cap(m.responses) > keepCapacity {
 		m.responses = nil
 	}
-	m.responses, m.ids, m.feedback, m.load = m.responses[:0], m.ids[:0], nil, 0
+	m.responses, m.ids, m.feedback = m.responses[:0], m.ids[:0], nil
 }
 
 // String describes the message for logs and errors.
@@ -165,9 +163,6 @@ func (*batchResponse) Unmarshal([]byte) error { return errOneWay }
 // Size returns the length of the encoded message.
 func (m *batchResponse) Size() int {
 	size := len(m.responses) + protowire.SizeTag(responseIDsField) + protowire.SizeBytes(m.idsSize())
-	if m.load != 0 {
-		size += protowire.SizeTag(loadField) + protowire.SizeVarint(m.load)
-	}
 	if m.feedback != nil {
 		size += protowire.SizeTag(healthFeedbackField) + protowire.SizeBytes(m.feedback.Size())
 	}
@@ -201,9 +196,6 @@ func (m *batchResponse) appendIDs(b []byte) ([]byte, error) {
 	b = protowire.AppendVarint(b, uint64(m.idsSize()))
 	for _, id := range m.ids {
 		b = protowire.AppendVarint(b, id)
-	}
-	if m.load != 0 {
-		b = protowire.AppendVarint(protowire.AppendTag(b, loadField, protowire.VarintType), m.load)
 	}
 	if m.feedback != nil {
 		encoded, err := m.feedback.Marshal()

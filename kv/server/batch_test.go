@@ -22,7 +22,6 @@ import (
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
-	"github.com/shoal-kv/shoal/proto/atomicpb"
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
@@ -209,18 +208,6 @@ func TestBatchCommandsUnknownAreAnswered(t *testing.T) {
 		got[31].GetFlush().GetErrors()[0].GetAbort(),
 	} {
 		require.Equal(t, unsupportedText, text)
-	}
-}
-
-func TestAnswersSayThatTheStoreIsShortOfCPU(t *testing.T) {
-	s, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{})
-	c := newBatchClient(t, conn)
-	for _, load := range []uint64{0, atomicpb.ShortOfCPU, 0} {
-		s.server.SetShortOfCPU(load > 0)
-		c.send(1, emptyCmd(1, 0))
-		msg, err := c.stream.Recv()
-		require.NoError(t, err)
-		require.Equal(t, load, msg.TransportLayerLoad)
 	}
 }
 

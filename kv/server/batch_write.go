@@ -59,8 +59,12 @@ func (st *stream) issueWrites() {
 			l.bounded.users.Add(1)
 			w.bounded = l.bounded
 		}
-		w.issue()
 	}
+	st.WriteTogether(len(l.writes), func() {
+		for _, w := range l.writes {
+			w.issue()
+		}
+	})
 }
 
 // gatherSize is the size from which on a call accepts no further command. It is far below the largest raft

@@ -28,9 +28,6 @@ type metrics struct {
 	retried   atomic.Uint64 // requests rejected with any region error
 	// bounced has those of them that took at most quickRejection. They are in durations too.
 	bounced [numMethods]histogram
-	// shortOfCPU is the argument of the last SetShortOfCPU.
-	shortOfCPU atomic.Bool
-	waves      atomic.Uint64 // messages in which a client has gathered its writes
 
 	durationDesc, failureDesc, commandDesc *prometheus.Desc
 	writingDescs
@@ -94,8 +91,6 @@ func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
 	ch <- m.stageDesc
 	ch <- m.latchDesc
 	ch <- m.runningDesc
-	ch <- shortOfCPUDesc
-	ch <- wavesDesc
 	m.conflicts.Describe(ch)
 }
 
@@ -115,8 +110,6 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 	ch <- m.latchWait.collect(m.latchDesc, "raw_atomic")
 	ch <- prometheus.MustNewConstMetric(m.runningDesc, prometheus.GaugeValue, float64(m.running.Load()))
-	ch <- m.collectShortOfCPU()
-	ch <- prometheus.MustNewConstMetric(wavesDesc, prometheus.CounterValue, float64(m.waves.Load()))
 	m.conflicts.Collect(ch)
 }
 

@@ -4,34 +4,10 @@ import (
 	"math"
 	runtimemetrics "runtime/metrics"
 	"testing"
-	"time"
 
 	dto "github.com/prometheus/client_model/go"
 	"github.com/stretchr/testify/require"
 )
-
-func TestSingleLateGoroutinesAreNoShortage(t *testing.T) {
-	var recent recentLatencies
-	var allPrompt, allLate uint64
-	interval := func(prompt, late uint64) time.Duration {
-		allPrompt, allLate = allPrompt+prompt, allLate+late
-		recent.update(&runtimemetrics.Float64Histogram{
-			Buckets: []float64{math.Inf(-1), 0, 1, math.Inf(1)}, Counts: []uint64{0, allPrompt, allLate},
-		})
-		return recent.p99()
-	}
-	require.Zero(t, interval(100, 100), "the start of the process")
-	for range 100 {
-		require.Zero(t, interval(49, 1), "one of 200 is late")
-		require.Zero(t, interval(150, 0))
-	}
-	for range 20 {
-		interval(49, 1)
-	}
-	require.Equal(t, time.Second, interval(49, 1), "one of 50 is late")
-	require.Zero(t, interval(2000, 10), "a busy store needs no earlier intervals")
-	require.Equal(t, time.Second, interval(2000, 30))
-}
 
 func TestProcessorWaits(t *testing.T) {
 	const bound = (1 << 20) / 1e9

@@ -16,21 +16,20 @@ import (
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
-// timeSlices makes request.TimeSlices safe for concurrent use, and passes on how busy the processors are.
+// timeSlices makes request.TimeSlices safe for concurrent use, and passes on whether point requests arrive.
 type timeSlices struct {
 	mu      sync.Mutex
 	machine *request.TimeSlices
 	now     func() time.Duration
 	// watching is set while a timer calls watch. points is the number of point requests at its last call.
-	watching  bool
-	points    uint64
-	latencies recentLatencies // only for watch, which never runs twice at the same time
-	waits     atomic.Uint64
-	pauses    atomic.Uint64
-	answered  func() uint64 // the number of point requests so far
+	watching bool
+	points   uint64
+	waits    atomic.Uint64
+	pauses   atomic.Uint64
+	answered func() uint64 // the number of point requests so far
 }
 
-// watchEvery is the interval at which the scheduling latencies are read while a long read runs.
+// watchEvery is the interval at which point requests are counted while a long read runs.
 const watchEvery = 100 * time.Millisecond
 
 func newTimeSlices(answered func() uint64) *timeSlices {
@@ -106,42 +105,27 @@ func (r *longRead) Checkpoint() error {
 	return r.Err()
 }
 
-// pause leaves the core to point requests for a moment, if the store has none to spare.
+// pause leaves the core to point requests for a moment, if the store has only one.
 func (r *longRead) pause() {
 	s := r.timeSlices
 	s.mu.Lock()
 	idle := s.machine.Pause(&r.state, s.now())
 	s.mu.Unlock()
-	r.sleep(idle)
-}
-
-// giveWay leaves the CPU to a number of writes for a moment. It precedes the first checkpoint.
-func (r *longRead) giveWay(writes int) {
-	s := r.timeSlices
-	s.mu.Lock()
-	r.state.Writes = writes
-	idle := s.machine.GiveWay(&r.state, s.now())
-	s.mu.Unlock()
-	r.sleep(idle)
-}
-
-func (r *longRead) sleep(idle time.Duration) {
 	if idle == 0 {
 		return
 	}
-	r.timeSlices.pauses.Add(1)
+	s.pauses.Add(1)
 	began := time.Now()
 	time.Sleep(idle)
 	r.waited += time.Since(began)
 }
 
-// watch adapts the number of places to the load, and runs again while there are long reads.
+// watch tells the machine whether point requests arrive, and runs again while there are long reads.
 func (s *timeSlices) watch() {
-	s.latencies.update(allLatencies())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	answered := s.answered()
-	s.machine.Adapt(runtime.GOMAXPROCS(0), answered != s.points, s.latencies.p99(), s.now())
+	s.machine.Adapt(answered != s.points, s.now())
 	s.points = answered
 	if s.watching = s.machine.Running() > 0; s.watching {
 		time.AfterFunc(watchEvery, s.watch)

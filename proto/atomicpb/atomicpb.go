@@ -132,12 +132,3 @@ func (op Op) Compute(key, value []byte, by int64) ([]byte, error) {
 	}
 	return strconv.AppendInt(nil, sum, 10), nil
 }
-
-// ShortOfCPU is the transport_layer_load in the answers of a store that is short of CPU. It is below the load
-// at which client-go changes its behaviour, which is 200 by default.
-const ShortOfCPU = 100
-
-// WaveField marks a tikvpb.BatchCommandsRequest that is a client's wave: the client has gathered its writes,
-// so the store need not wait for more. The number is far above those of kvproto, and earlier releases skip
-// it.
-const WaveField = 5000

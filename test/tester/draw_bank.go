@@ -3,13 +3,13 @@ package tester
 import "fmt"
 
 // The other programs have few keys and few threads. A bank has enough of both to fill the batches of a store
-// and the waves of a client.
+// and of a client.
 
 const (
 	accountPrefix = "a/"
 	// In a bank of contendedAccounts, transfers often meet each other. In one of manyAccounts they seldom do.
 	contendedAccounts, manyAccounts = 1800, 100_000
-	// With manyRegions, stores that are short of CPU send an entry to only a quorum at first.
+	// With manyRegions, most writes of a batch have an entry of their own.
 	fewRegions, manyRegions = 18, 100
 	tellers                 = 64
 )
@@ -22,7 +22,7 @@ func (g *generator) addBank(p *Plan, duration Micros) {
 	for i := 1; i < regions; i++ {
 		p.Splits = append(p.Splits, account(i*accounts/regions))
 	}
-	g.client, g.early = goClient, g.early/10 // a bank that gave up as often as others would have no waves
+	g.client, g.early = goClient, g.early/10 // a bank that gave up as often as others would fill no batches
 	bank := Program{Client: goClient, For: max(duration, 3*second)}
 	if g.sometimes("kill-program", .5) {
 		bank.Kill = g.micros(second, bank.For)

@@ -12,7 +12,7 @@ import (
 func waiting(t *testing.T, previous *stream) (*stream, *waiter) {
 	st, w := newStream(t.Context(), previous), &waiter{done: make(chan struct{}, 1)}
 	close(st.ready)
-	require.NoError(t, st.enqueue(1, &kvrpcpb.GetRequest{}, w))
+	require.NoError(t, st.enqueue(&kvrpcpb.GetRequest{}, w))
 	return st, w
 }
 
@@ -31,7 +31,7 @@ func TestASilentStoreIsNoticedAfterItsCallerHasLeft(t *testing.T) {
 	require.Equal(t, minSilence-1, ticksUntilSilent(st))
 
 	st.fail(errSilent)
-	require.ErrorIs(t, st.enqueue(1, &kvrpcpb.GetRequest{}, w), errSilent)
+	require.ErrorIs(t, st.enqueue(&kvrpcpb.GetRequest{}, w), errSilent)
 	next, _ := waiting(t, st)
 	require.Equal(t, errSilent, next.suspicion)
 	require.Equal(t, 2*minSilence, ticksUntilSilent(next), "the link may be slow")

@@ -8,7 +8,6 @@ import (
 
 	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/internal/errcode"
-	"github.com/shoal-kv/shoal/proto/atomicpb"
 	"github.com/shoal-kv/shoal/proto/fields"
 	"github.com/shoal-kv/shoal/rpc"
 )
@@ -17,7 +16,7 @@ import (
 // request, and would drop the code of an error (errcode.Field).
 
 // The fields of tikvpb.BatchCommandsRequest and BatchCommandsResponse. pingField is the command Empty.
-const commandsField, idsField, loadField, pingField protowire.Number = 1, 2, 3, 255
+const commandsField, idsField, pingField protowire.Number = 1, 2, 255
 
 // fieldOf returns the number of a request in tikvpb.BatchCommandsRequest_Request, which is also that of its
 // response. It returns 0 if streams do not carry the request.
@@ -116,7 +115,7 @@ func (m *outgoing) add(id uint64, field protowire.Number, req keyclient.Request)
 	return len(m.data) - before
 }
 
-// maxFraming exceeds the tags, lengths and the ID of a request, together with the mark of a wave.
+// maxFraming exceeds the tags, lengths and the ID of a request.
 const maxFraming = 64
 
 // grow makes room for n more bytes. Small messages would be a third of a client's garbage, so their buffers
@@ -134,9 +133,13 @@ func (m *outgoing) grow(n int) {
 	m.pooled = larger
 }
 
-// markAsWave tells the store that the client has gathered its writes.
-func (m *outgoing) markAsWave() {
-	m.data = protowire.AppendVarint(protowire.AppendTag(m.data, atomicpb.WaveField, protowire.VarintType), 1)
+// absorb appends the requests of another message, which must not be used again.
+func (m *outgoing) absorb(other *outgoing) {
+	m.grow(len(other.data))
+	m.data, m.commands = append(m.data, other.data...), m.commands+other.commands
+	if other.pooled != nil {
+		rpc.Buffers().Put(other.pooled)
+	}
 }
 
 // Encode implements rpc.Encoder. It passes the buffer to gRPC, so it must be the last use of the message.
@@ -161,7 +164,6 @@ type answer struct {
 type incoming struct {
 	answers []answer
 	ids     []uint64
-	load    uint64
 }
 
 // pooledMessage is the size from which on a message is copied to a buffer of the pool. A new buffer for each
@@ -191,7 +193,7 @@ func (a answer) release() {
 }
 
 func (m *incoming) decode(own []byte) error {
-	m.answers, m.ids, m.load = m.answers[:0], m.ids[:0], 0
+	m.answers, m.ids = m.answers[:0], m.ids[:0]
 	err := fields.Each(own, func(num protowire.Number, typ protowire.Type, field []byte, number uint64) error {
 		switch {
 		case num == commandsField:
@@ -201,8 +203,6 @@ func (m *incoming) decode(own []byte) error {
 			m.ids = append(m.ids, number)
 		case num == idsField:
 			return m.appendPacked(field)
-		case num == loadField:
-			m.load = number
 		}
 		return nil
 	})

@@ -60,7 +60,6 @@ func TestMessagesKeepTheirRequestsInPooledBuffers(t *testing.T) {
 			}
 		}
 		for message := range messages {
-			messages[message].markAsWave()
 			encoded, err := messages[message].Encode()
 			require.NoError(t, err)
 			var decoded tikvpb.BatchCommandsRequest

@@ -7,9 +7,9 @@ import (
 	"github.com/shoal-kv/shoal/raft"
 )
 
-// lazyApply delays the plain writes of followers. The machine collects these committed entries, and sends them
-// to the apply machine together. The apply machine then writes one large batch in the order of the keys, which
-// costs much less than many small ones, and writes only the last value of each key.
+// lazyApply delays the plain writes of followers. The machine collects these committed entries, and sends
+// them to the apply machine together. The apply machine then writes one large batch in the order of the keys,
+// which costs much less than many small ones, and writes only the last value of each key.
 //
 // The entries are sent when the first of them has waited for ApplyDelay, when they reach lazyBytes, and when
 // all entries in memory exceed the memory budget.

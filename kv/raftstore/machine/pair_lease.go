@@ -5,8 +5,8 @@ import (
 	"github.com/shoal-kv/shoal/raft"
 )
 
-// This file connects the peers with their worker's pair leases (package pairlease). Bundles carry the requests
-// and the grants (bundles.go), and a peer that a pair lease covers skips most ticks (slow_ticks.go).
+// This file connects the peers with their worker's pair leases (package pairlease). Bundles carry the
+// requests and the grants (bundles.go), and a peer that a pair lease covers skips most ticks (slow_ticks.go).
 
 // coverTimeouts is the number of election timeouts for which a pair lease covers a follower after a
 // heartbeat. It allows for one lost heartbeat. Without a limit, a leader that has silently disappeared from a

@@ -40,7 +40,7 @@ var (
 	// Route: "scheduler GET /pd/api/v1/stores".
 	Route = Kind{name: regexp.MustCompile(`([\w.-]*)(?:/\{[^}]*\})*/?$`), whole: true}
 	// Identifier: "method kv/engine.Table.Finish(string) error", or "python shoal.DB.put(ttl=)".
-	Identifier = Kind{name: regexp.MustCompile(`^\w+ (?:[\w/]+\.)*(?:\w+\((\w+)=|(\w+))`), whole: true}
+	Identifier = Kind{name: regexp.MustCompile(`^\w+ (?:\([^)]*\)\.|[\w/]+\.)*(?:\w+\((\w+)=|(\w+))`), whole: true}
 	// Break is a finding of apidiff: "github.com/shoal-kv/shoal/spool: Options.Age: removed".
 	Break = Kind{name: regexp.MustCompile(`^\S+: [^:]*?(\w+)(?:, method set of [^:]*)?: `)}
 )

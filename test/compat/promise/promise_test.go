@@ -81,6 +81,7 @@ func TestNamesOfEntries(t *testing.T) {
 		{Metric, "scheduler shoal_access_refused_total{outcome}", "shoal_access_refused_total"},
 		{Route, "scheduler GET /shoal/api/v1/explain/region/{id}", "region"},
 		{Identifier, "method kv/engine.Table.Finish(string) error", "Finish"},
+		{Identifier, "method (*raft.RawNode).Propose([]byte) error", "Propose"},
 		{Identifier, "field spool.Options.Age time.Duration", "Age"},
 		{Identifier, "python shoal.DB.put(ttl=)", "ttl"},
 	} {

@@ -10,11 +10,9 @@ import (
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/mem"
-	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/storage"
-	"github.com/shoal-kv/shoal/proto/atomicpb"
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
@@ -34,25 +32,6 @@ func encodeBatch(t *testing.T, requests ...*streamRequest) encodedBatch {
 	encoded, err := msg.Marshal()
 	require.NoError(t, err)
 	return encoded
-}
-
-func (b encodedBatch) asWave() encodedBatch {
-	return append(append(protowire.AppendTag(nil, atomicpb.WaveField, protowire.VarintType), 1), b...)
-}
-
-func TestAServerNotesWaves(t *testing.T) {
-	var waves atomic.Int32
-	s := NewServer(newStandalone(t, memdb.New()), Dependencies{})
-	s.WhenAWaveArrives(func() { waves.Add(1) })
-	c := newBatchClient(t, serve(t, NewGRPC(s, GRPCConfig{})))
-	ping := encodeBatch(t, emptyCmd(1, 0))
-	for _, msg := range []encodedBatch{ping.asWave(), ping} {
-		require.NoError(t, c.stream.SendMsg(msg))
-		_, err := c.stream.Recv()
-		require.NoError(t, err)
-		require.EqualValues(t, 1, waves.Load())
-		require.EqualValues(t, 1, s.metrics.waves.Load())
-	}
 }
 
 // tracedWriter is a storage.ManyWriter that reports its calls. In it, hangingRegion gives only one snapshot,
@@ -119,10 +98,25 @@ func TestTheWritesOfAMessageAreSubmittedTogether(t *testing.T) {
 	require.Equal(t, strings.Fields("read read ( write write ) read"), got)
 }
 
-func TestEachRegionOfAWaveHasItsOwnOutcome(t *testing.T) {
+func TestTheRawWritesOfAMessageAreSubmittedTogether(t *testing.T) {
+	w := tracedWriter{newStandalone(t, memdb.New()), make(chan string, 100), new(atomic.Bool)}
+	_, conn := startServer(t, w, Dependencies{})
+	putIn := func(regionID uint64) *streamRequest {
+		put := &kvrpcpb.RawPutRequest{Context: &kvrpcpb.Context{RegionId: regionID}, Key: []byte("a"), Value: []byte("v")}
+		return &streamRequest{Cmd: &tikvpb.BatchCommandsRequest_Request_RawPut{RawPut: put}}
+	}
+	c := newBatchClient(t, conn)
+	require.NoError(t, c.stream.SendMsg(encodeBatch(t, putIn(1), putIn(2))))
+	c.receive(2)
+	for _, want := range strings.Fields("( write write )") {
+		require.Equal(t, want, <-w.calls)
+	}
+}
+
+func TestEachRegionOfAMessageHasItsOwnOutcome(t *testing.T) {
 	c, _ := startTraced(t)
 	msg := encodeBatch(t, prewriteIn(hangingRegion, "a"), prewriteIn(goneRegion, "b"), prewriteIn(1, "c"))
-	require.NoError(t, c.stream.SendMsg(msg.asWave()))
+	require.NoError(t, c.stream.SendMsg(msg))
 	answers := c.receive(2)
 	require.NotNil(t, answers[2].GetPrewrite().GetRegionError().GetRegionNotFound())
 	require.Equal(t, &kvrpcpb.PrewriteResponse{}, answers[3].GetPrewrite())
