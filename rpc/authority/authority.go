@@ -58,7 +58,11 @@ func (a *Authority) create() error {
 	template.IsCA, template.BasicConstraintsValid = true, true
 	template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
 	a.cert = template
-	return a.sign("ca", template)
+	if err := a.sign("ca", template); err != nil {
+		return err
+	}
+	// Only the signed certificate has a key identifier. Python refuses a certificate that does not name it.
+	return a.load()
 }
 
 // load reads what create has written. Earlier releases wrote the key in the format SEC 1.

@@ -2,6 +2,7 @@ package authority
 
 import (
 	"crypto/ecdsa"
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"os"
@@ -30,4 +31,14 @@ func TestFormatOfKeys(t *testing.T) {
 	require.Equal(t, "PRIVATE KEY", block.Type)
 	_, err = x509.ParsePKCS8PrivateKey(block.Bytes)
 	require.NoError(t, err)
+}
+
+func TestTheFirstCertificateNamesItsAuthoritysKey(t *testing.T) {
+	a, err := Open(t.TempDir())
+	require.NoError(t, err)
+	issued, err := a.Issue("ann")
+	require.NoError(t, err)
+	pair, err := tls.LoadX509KeyPair(issued.Cert, issued.Key)
+	require.NoError(t, err)
+	require.NotEmpty(t, pair.Leaf.AuthorityKeyId)
 }
