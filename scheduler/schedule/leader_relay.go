@@ -39,8 +39,8 @@ func (j *job) relayLeader(stores []*cluster.Store) bool {
 			return false
 		}
 		third := j.cl.Store(r.LeaderStore())
-		if third != nil && j.leaderScore(to, 0) < j.leaderScore(third, 0) && j.mayRefill(third, to) &&
-			j.mayTransfer(r, third, to) && !j.keepsLeader(r, third, to) {
+		if third != nil && j.leaderScore(to, 0) < j.leaderScore(third, 0) && j.mayRefill(r, third, to) &&
+			j.mayTransfer(r, third, to) {
 			return j.add(transfer("balance-leader", operator.Low, operator.Leader, r, to.ID()))
 		}
 	}
@@ -49,7 +49,7 @@ func (j *job) relayLeader(stores []*cluster.Store) bool {
 
 // mayRefill reports whether an ordinary transfer would replace a leadership that the third store gives to
 // another store, and whether the two transfers together improve the balance.
-func (j *job) mayRefill(third, to *cluster.Store) bool {
+func (j *job) mayRefill(relayed *cluster.Region, third, to *cluster.Store) bool {
 	if !j.leads(third) {
 		return false
 	}
@@ -63,11 +63,19 @@ func (j *job) mayRefill(third, to *cluster.Store) bool {
 			continue
 		}
 		exceedsTolerance := j.leaderScore(from, 0)-j.leaderScore(third, -1) > j.leaderTolerance(from, 1)
-		if exceedsTolerance && j.mayTransfer(r, from, third) && !j.keepsLeader(r, from, third) {
+		if exceedsTolerance && j.mayTransfer(r, from, third) && !j.relayUnsettlesLoad(relayed, r, from, third, to) {
 			return true
 		}
 	}
 	return false
+}
+
+// relayUnsettlesLoad is unsettlesLoad for both transfers together: the last store gains the relayed
+// leadership, and the third one only the difference between the two. Each transfer alone would seem too much.
+func (j *job) relayUnsettlesLoad(relayed, refill *cluster.Region, from, third, to *cluster.Store) bool {
+	difference := refill.Cost.Leadership() - relayed.Cost.Leadership()
+	return j.keepsLeader(relayed, from, to) ||
+		from.Tuning.LeaderWeight > 0 && j.unsettlesLoad(refill, from, third, difference, j.now)
 }
 
 // mayTransfer reports whether balance-leader may now move a region's leadership from one store to another.
