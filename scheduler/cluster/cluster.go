@@ -53,7 +53,6 @@ type Cluster struct {
 	// then.
 	vacated    []*Region
 	tallies    map[uint64]*Tally
-	shared     sharedWeights
 	storeIndex storeIndex
 	// reportedRegions is the number of regions that have reported in this term.
 	reportedRegions int
@@ -70,7 +69,6 @@ func New() *Cluster {
 		regions:    region.NewIndex[filed](),
 		displaced:  make(map[uint64]*Region),
 		tallies:    make(map[uint64]*Tally),
-		shared:     make(sharedWeights),
 		storeIndex: make(storeIndex),
 		downAfter:  DownAfter,
 		routes:     unshared{},

@@ -98,15 +98,6 @@ func checkPicture(t require.TestingT, p *Cluster) {
 	for store := uint64(1); store <= 4; store++ {
 		require.Equal(t, tallies[store], p.Tally(store))
 		checkPlaces(t, p, all, store)
-		for other := range store {
-			var shared int64
-			for _, r := range all {
-				if r.OnStore(store) != nil && r.OnStore(other) != nil {
-					shared += r.Weight()
-				}
-			}
-			require.Equal(t, shared, p.SharedWeight(store, other))
-		}
 	}
 	for _, key := range []string{"", "a", "b", "c5", "f", "i", "j", "z"} {
 		var holds, before *Region

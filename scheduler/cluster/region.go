@@ -207,7 +207,6 @@ func (p *Cluster) replace(old, r *Region) {
 		p.count(old, -1)
 	}
 	p.count(r, +1)
-	p.shared.replace(old, r)
 	e := p.regions.Put(r.Meta)
 	e.Value.region = r
 	p.storeIndex.move(e, old)
@@ -231,7 +230,6 @@ func (p *Cluster) dropRegion(r *Region) {
 	p.storeIndex.clear(p.regions.Get(r.ID()))
 	p.regions.Remove(r.ID())
 	p.count(r, -1)
-	p.shared.count(r, -1)
 	if r.Leader != nil {
 		p.reportedRegions--
 	}

@@ -157,7 +157,7 @@ func (j *job) leaderTo(to *cluster.Store) bool {
 }
 
 // balanceRegion distributes regions by the stores' weights and free space: from the fullest store to the
-// emptiest that the rules allow. It also decides how many stores share a store's regions (copysets.go).
+// emptiest that the rules allow.
 type balanceRegion struct{}
 
 func (balanceRegion) schedule(j *job) {
@@ -201,9 +201,6 @@ func (j *job) balanceOneRegion() bool {
 			}
 		}
 	}
-	if !j.limited && j.widen(stores, targets) {
-		return true
-	}
 	switch {
 	case len(stores) < 2:
 		j.idle("there are fewer than two stores")
@@ -238,9 +235,6 @@ func (j *job) movable(s *cluster.Store) *cluster.Region {
 }
 
 func (j *job) regionFrom(r *cluster.Region, from *cluster.Store, targets []*cluster.Store) bool {
-	if m, ok := j.planWhole(r, from, targets); ok {
-		return j.moveWhole(r, m)
-	}
 	rules := j.rules.For(r.Meta.StartKey)
 	for _, to := range targets {
 		if !j.evens(from, to, r) {

@@ -108,12 +108,6 @@ func (c *Controller) perMinute(k quotaKey) float64 {
 	return cmp.Or(own.AddPeer, c.limits.AddPeer)
 }
 
-// HaveEqualLimits reports whether two stores may gain equally many peers, and lose equally many.
-func (c *Controller) HaveEqualLimits(a, b uint64) bool {
-	isEqual := func(m movement) bool { return c.perMinute(quotaKey{a, m}) == c.perMinute(quotaKey{b, m}) }
-	return isEqual(adding) && isEqual(removing)
-}
-
 // quota returns a store's current quota.
 func (c *Controller) quota(k quotaKey, now time.Time) *quota {
 	q := c.quotas[k]
