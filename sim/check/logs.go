@@ -143,7 +143,7 @@ func (c *Checker) sentAppend(st *store, rec *regionRecord, p *peer, m *eraftpb.M
 		c.agrees(st, rec, e, before)
 		c.complete(st, rec, m.Term, e.index, e.term)
 		before = e.term
-		// A shared sync can hold the leader's own write until its followers have committed the entry.
+		// A slow log can finish the leader's own write after its followers have committed the entry.
 		if e.index == p.log.last()+1 && e.term == p.term {
 			p.log.put(e.index, e.term)
 		}

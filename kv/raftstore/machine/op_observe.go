@@ -22,7 +22,7 @@ func (m *RaftMachine) handleObserve(o Observe) {
 	}
 	switch {
 	case !o.End:
-		p.observer, p.slow.toSkip = o.Observer, 0 // the next tick ends rare ticks
+		p.observer = o.Observer
 	case p.observer == o.Observer:
 		p.observer = 0
 	}

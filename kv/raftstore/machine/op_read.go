@@ -19,9 +19,8 @@ import (
 // after    The shell takes a snapshot of the engine, and checks the region once more. If the leadership is
 //          lost before, or no leader is known, the reader gets an error and repeats the read.
 //
-// Reads with a lease do not come here (RegionView.StillHolds), unless the engine lacks writes that the leader
-// has answered (early_answer.go). Raft's LeaseEnd defines the lease, and pair leases extend it
-// (pair_lease.go).
+// Reads with a lease do not come here (RegionView.StillHolds). Raft's LeaseEnd defines the lease, and pair
+// leases extend it (pair_lease.go).
 
 // reads are the reads that wait in a peer.
 type reads struct {
