@@ -239,7 +239,7 @@ func (k *Lock) delete(ctx context.Context) error {
 }
 
 // deleteUnread deletes the lock's key unless it has changed since the token, which saves the round trip of a
-// read. It also fails if gc has passed the token, or if the store is of an earlier release.
+// read. It also fails if gc has passed the token.
 func (k *Lock) deleteUnread(ctx context.Context) error {
 	txn := k.lease.db.kv.Keys().BeginWith(keyclient.Terms{ReadAt: k.token})
 	txn.Replace(k.key, nil)

@@ -39,8 +39,6 @@ func WithLease(l *Lease) PutOption {
 
 // Put sets the value of a key. An empty or nil value is stored as an empty one. Without an option the key is
 // permanent, also if it had a TTL or a lease before.
-//
-// While an upgrade from release 0.6.0 is not finished, an empty value fails the commit with [ErrUnsupported].
 func (tx *Tx) Put(key, value []byte, options ...PutOption) error {
 	w := keyclient.Write{Key: bytes.Clone(key), Value: bytes.Clone(value)}
 	if err := tx.write(w); err != nil || len(options) == 0 {

@@ -33,7 +33,7 @@ func (c *Cluster) Check(ctx context.Context) error {
 		return err
 	}
 	own, answers := c.ID(), group.Header.ClusterID
-	if own != 0 && own != answers { // a scheduler of an earlier release does not reject the request itself
+	if own != 0 && own != answers {
 		return &OtherClusterError{Own: own, Other: answers}
 	}
 	stores, err := c.api.Stores(ctx)

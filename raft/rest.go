@@ -65,11 +65,6 @@ func (rn *RawNode) AdvanceClock(ticks uint64) {
 	}
 }
 
-// Age is AdvanceClock.
-//
-// Deprecated: call AdvanceClock.
-func (rn *RawNode) Age(ticks uint64) { rn.AdvanceClock(ticks) }
-
 // Release frees the memory that a settled node does not need: the entries, which Storage has, and empty
 // queues.
 func (rn *RawNode) Release() {

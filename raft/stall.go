@@ -60,7 +60,7 @@ func (r *Raft) reportStall(m *eraftpb.Message) {
 	m.Priority = -int64(stall)
 }
 
-// stallOf returns the stall that a member has reported. A member of an older release reports none.
+// stallOf returns the stall that a member has reported.
 func stallOf(m *eraftpb.Message) Stall {
 	return Stall(max(0, min(-m.Priority, int64(StallWrite))))
 }

@@ -45,9 +45,8 @@ type Checksum struct {
 
 // Compare compares the states of all members at one place in the log, while commands continue. It can be
 // called on any member, and needs a ComparableMachine. It returns nil only if all states are equal. The error
-// is ErrDiverged if states differ, which this host also logs. It is ErrNotCompared if a member is down, runs
-// an earlier release than 0.4.0, or has not answered when ctx ends. It can be both. With these two errors the
-// Comparison describes each member.
+// is ErrDiverged if states differ, which this host also logs. It is ErrNotCompared if a member is down, or
+// has not answered when ctx ends. It can be both. With these two errors the Comparison describes each member.
 //
 // Compare repairs nothing, and a diverged member continues to answer. Remove it with Change, delete its
 // directory and the files of a DurableMachine, and add it again. If no state has a majority although all
@@ -159,8 +158,6 @@ func (g *Group) askChecksum(ctx context.Context, addr string, in checksumRequest
 		return out, nil
 	case ctx.Err() != nil:
 		err = context.Cause(ctx)
-	case status.Code(err) == codes.Unimplemented:
-		err = errors.New("it runs an earlier release than 0.4.0")
 	case status.Code(err) != codes.Unknown:
 		err = errors.New(status.Convert(err).Message())
 	}

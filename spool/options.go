@@ -45,12 +45,6 @@ type Options struct {
 	// LoseOlder makes losers of all rows that were accepted before gc's safe point. By default such a row is
 	// written, unless gc may have removed a later deletion of its key.
 	LoseOlder bool
-	// WriteOlder is true in the result of Defaults. Clearing it there has the effect of LoseOlder.
-	//
-	// Deprecated: Use LoseOlder.
-	WriteOlder bool
-	// fromDefaults distinguishes a WriteOlder that was cleared from one that was never set.
-	fromDefaults bool
 	// keys are the data keys that Open has unlocked; nil without any.
 	keys *encryption.Keys
 
@@ -64,7 +58,7 @@ func Defaults() Options {
 		MaxSize: 10 << 30, MaxAge: 168 * time.Hour,
 		RetryInterval: time.Second, RetryMaxInterval: 200 * time.Second,
 		BatchSize: 512_000, RetryConcurrency: 20,
-		WriteTimeout: 10 * time.Second, WriteOlder: true, fromDefaults: true,
+		WriteTimeout: 10 * time.Second,
 	}
 }
 
@@ -100,7 +94,6 @@ func (o *Options) complete() {
 	const century = 100 * 365 * 24 * time.Hour // the end of a much longer pause overflows, and lies in the past
 	o.RetryInterval, o.RetryMaxInterval = min(o.RetryInterval, century), min(o.RetryMaxInterval, century)
 	o.BatchSize = min(o.BatchSize, 1<<40) // fill multiplies it
-	o.LoseOlder = o.LoseOlder || o.fromDefaults && !o.WriteOlder
 	if o.Logger == nil {
 		o.Logger = zap.NewNop()
 	}

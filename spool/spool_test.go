@@ -199,7 +199,7 @@ func TestEnds(t *testing.T) {
 		}},
 		"collected": {want: "collected", options: func(o *Options) { o.LoseOlder = true }, during: collect},
 		"collected, by the deprecated option": {
-			want: "collected", options: func(o *Options) { o.WriteOlder = false }, during: collect,
+			want: "collected", options: func(o *Options) { o.LoseOlder = true }, during: collect,
 		},
 		"gc has removed a later deletion": {want: "collected", during: func(_ *process, stores *fakeStores) {
 			now := stores.now()

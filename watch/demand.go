@@ -8,7 +8,7 @@ import (
 
 // demand asks the stores to resolve the newest change at once, if that is due. Otherwise Resolved would pass
 // it only after their next periodic ticks (kv/closed/demand.go). The request is a NotifyTxnStatus with the
-// timestamp as its checkpoint, which stores of earlier releases ignore. It returns when the next call is due,
+// timestamp as its checkpoint. It returns when the next call is due,
 // or the zero time. Only lookUp calls it, because a stream allows one sender.
 func (w *Watcher) demand() (again time.Time) {
 	w.mu.Lock()

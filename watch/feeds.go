@@ -32,8 +32,6 @@ type storeStream struct {
 	stream cdcpb.ChangeData_EventFeedV2Client
 	cancel context.CancelFunc
 	feeds  map[feedKey]*registration
-	// missesGaps is set for a store of an earlier release, until a warning has named it.
-	missesGaps bool
 }
 
 type feedKey struct{ region, request uint64 }
@@ -240,9 +238,6 @@ func (w *Watcher) request(to *storeStream, r client.Region) error {
 // receive handles the messages of a store until its stream ends. Then the ranges of its feeds get others.
 func (w *Watcher) receive(to *storeStream) {
 	defer to.cancel()
-	if header, err := to.stream.Header(); err == nil {
-		to.missesGaps = len(header.Get(gap.Metadata)) == 0
-	}
 	for {
 		msg, err := to.stream.Recv()
 		if err == nil {
@@ -316,11 +311,7 @@ func (w *Watcher) row(from *storeStream, f *registration, row *cdcpb.Event_Row) 
 		w.addGap(f, &g)
 	case row.Type == cdcpb.Event_INITIALIZED:
 		w.ranges.DemandAgain()
-		if f.initialized = true; from.missesGaps && !w.raw {
-			from.missesGaps = false
-			w.options.Warn(fmt.Sprintf("store %d is of an earlier release, so gaps may be missed: it reports no bulk loads and no deletions of ranges",
-				from.id))
-		}
+		f.initialized = true
 	case !w.raw && row.CommitTs <= f.sent:
 		w.breach(from, f, row.CommitTs)
 	default:

@@ -125,13 +125,11 @@ func TestRawFeedBeginsAgain(t *testing.T) {
 func TestGapIsReturned(t *testing.T) {
 	r := newRig(t, Options{Txn: true})
 	r.next()
-	r.to.missesGaps = true
 	r.rows((&gap.Gap{Start: []byte("a"), Cause: gap.Ingest, Timestamp: 15}).Row(), initialized)
 	r.resolve(20)
 	require.Equal(t, &Batch{Resolved: 20, Gaps: []Gap{{Range{Start: []byte("a")}, 10, "a bulk load"}}}, r.next())
-	require.Len(t, r.warnings, 2)
+	require.Len(t, r.warnings, 1)
 	require.Contains(t, r.warnings[0], `the changes from key "a" on have a gap`)
-	require.Contains(t, r.warnings[1], "store 1 is of an earlier release, so gaps may be missed")
 }
 
 func TestSortedReturnsWholeTransactions(t *testing.T) {

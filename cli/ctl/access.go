@@ -13,7 +13,6 @@ import (
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/proto/access"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
@@ -206,13 +205,6 @@ This command and "list" name the stores that have not confirmed it.`,
 				r.Keyspace = &keys.keyspace
 			}
 			return opts.changeAccess(cmd, func(ctx context.Context, pd *pdapi.Client) (api.Access, error) {
-				if r.Right != "" { // a scheduler of an earlier release would ignore it, and revoke all rights
-					if cluster, err := pd.Cluster(ctx); err != nil {
-						return api.Access{}, err
-					} else if !feature.Safeguards.On(cluster) {
-						return api.Access{}, errors.New("--right needs a finished upgrade: see " + opts.ctl("upgrade"))
-					}
-				}
 				return pd.Revoke(ctx, r)
 			})
 		},

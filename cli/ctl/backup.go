@@ -8,8 +8,6 @@ import (
 	"github.com/docker/go-units"
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/kv/config"
@@ -187,7 +185,7 @@ func (b *backups) once(ctx context.Context, cmd *cobra.Command, place *storage.P
 	})
 	p.end()
 	if err != nil {
-		return b.explain(ctx, advise(err))
+		return b.explain(ctx, err)
 	}
 	if b.keep > 0 && m.Data == registration.RawData {
 		cmd.PrintErrln("--keep has no effect: raw data has no old versions")
@@ -266,12 +264,4 @@ func (o *options) withCluster(ctx context.Context, action func(c *backup.Cluster
 	}
 	defer c.Close()
 	return action(c)
-}
-
-// advise adds to the error of a store without backups that the store must be upgraded.
-func advise(err error) error {
-	if status.Code(errors.Cause(err)) == codes.Unimplemented {
-		return errors.Annotate(err, "a store of an earlier release knows no backups: upgrade it first")
-	}
-	return err
 }

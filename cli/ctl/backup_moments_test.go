@@ -10,10 +10,10 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"github.com/tikv/client-go/v2/oracle"
 	"github.com/tikv/client-go/v2/txnkv/rangetask"
 
 	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/shoaltest"
 )
 
@@ -75,7 +75,7 @@ func TestRestoreBeyondAGapFails(t *testing.T) {
 	}
 	require.Equal(t, map[string]string{"old": "1", "empty": ""}, restored("a", beforeLoad, "--until", fmt.Sprint(whole)))
 	require.Equal(t, map[string]string{"old": "1"},
-		restored("b", beforeLoad, "--until", form.Time(oracle.GetTimeFromTS(first.Timestamp))))
+		restored("b", beforeLoad, "--until", form.Time(timestamp.Time(first.Timestamp))))
 	require.Contains(t, restored("c", beforeDeletion, "--until", "latest", "--allow-gaps"), "old")
 	after := restored("d", afterBoth, "--until", "latest")
 	require.Contains(t, after, "loaded")

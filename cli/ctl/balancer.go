@@ -51,10 +51,9 @@ func balancerCommand(opts *options) *cobra.Command {
 	}
 	long.WriteString("\n\nThe -scheduler at the end can be left out. Balancers that are added or removed stay so; a pause ends when another\nmember of the scheduler group leads.")
 	cmd := &cobra.Command{
-		Use:     "balancer",
-		Aliases: []string{"scheduler"}, // its name in earlier releases, and in pd-ctl
-		Short:   "Show, start, stop and pause the balancers",
-		Long:    long.String(),
+		Use:   "balancer",
+		Short: "Show, start, stop and pause the balancers",
+		Long:  long.String(),
 		Example: `  shoal ctl balancer show
   shoal ctl balancer add evict-leader 1
   shoal ctl balancer remove evict-leader

@@ -186,6 +186,8 @@ func TestACheckFailsUnlessAllReplicasAreEqual(t *testing.T) {
 		first, second := store("ab", "[]"), store(c.hash, fmt.Sprintf(`[{"outcome":%q}]`, c.outcome))
 		pd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			switch r.URL.Path {
+			case "/shoal/api/v1/cluster":
+				_, _ = io.WriteString(w, `{"data":"raw"}`)
 			case "/pd/api/v1/stores":
 				_, _ = fmt.Fprintf(w, `{"stores":[{"store":{"id":1,"status_address":%q}},{"store":{"id":2,"status_address":%q}}]}`,
 					first, second)

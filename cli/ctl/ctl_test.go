@@ -29,6 +29,7 @@ func scheduler(t *testing.T) string {
 	t.Helper()
 	answers := map[string]string{
 		"/pd/api/v1/stores":            `{"count":1,"stores":[` + storeJSON + `]}`,
+		"/shoal/api/v1/cluster":        `{"data":"raw"}`,
 		"/pd/api/v1/store/1":           storeJSON,
 		"/pd/api/v1/stores/limit":      `{"1":{"add-peer":15,"remove-peer":15}}`,
 		"/pd/api/v1/regions/key":       `{"count":1,"regions":[` + regionJSON + `]}`,

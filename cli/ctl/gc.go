@@ -10,9 +10,9 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
-	"github.com/tikv/client-go/v2/oracle"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
@@ -69,9 +69,6 @@ func (o *options) showGC(ctx context.Context, cmd *cobra.Command, pd *pdapi.Clie
 	if err != nil {
 		return err
 	}
-	if s.Timestamp == 0 { // a scheduler of an earlier release does not send its time
-		s.Now = pd.Now()
-	}
 	s.Barriers = slices.DeleteFunc(points.Barriers, func(c api.Barrier) bool {
 		return c.ServiceID == api.GCWorker || c.ExpiredAt < s.Now.Unix()
 	})
@@ -83,7 +80,7 @@ func gcRows(t table.Writer, s *shownGC) {
 	row := func(what string, ts uint64, note string) {
 		at := "never moved"
 		if ts > 0 {
-			at = moment(ts, oracle.GetTimeFromTS(ts), oracle.GetTimeFromTS(s.Timestamp))
+			at = moment(ts, timestamp.Time(ts), timestamp.Time(s.Timestamp))
 		}
 		t.AppendRow(table.Row{what, at, wrap(note, 44)})
 	}

@@ -111,5 +111,5 @@ func (o *options) headline(ctx context.Context, w io.Writer, pd *pdapi.Client) e
 		_, err = fmt.Fprintf(w, "%s. Next: %s\n", upperFirst(h.Headline), o.ctl("health"))
 		return errors.Trace(err)
 	}
-	return nil // a scheduler of an earlier release has no headline
+	return nil
 }

@@ -154,7 +154,7 @@ func keyspaceSince(k api.Keyspace) string {
 func keyspaceSize(k api.Keyspace) string {
 	size := bytesSize(float64(k.Usage.Size))
 	switch {
-	case k.Usage == api.KeyspaceUsage{}: // a scheduler of an earlier release
+	case k.Usage == api.KeyspaceUsage{}: // nothing is known yet
 		return ""
 	case k.Usage.Partial:
 		return "at least " + size

@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/cli/rowfile"
-	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -34,13 +33,6 @@ func (i *imports) rehearse(ctx context.Context, cmd *cobra.Command, b *batcher) 
 	b.limits.besideKeyspaces = i.keyspace == "" && space.data == registration.KeyspaceData
 	if err := i.checkFamily(b.limits.txn); err != nil {
 		return err
-	}
-	asking, cancel := context.WithTimeout(ctx, min(i.timeout, dryRunTimeout))
-	defer cancel()
-	if b.limits.txn { // targetSpace has warned if no scheduler answers
-		if err := i.checkEmptyValues(asking); stderrors.Is(err, kvclient.ErrEmptyValue) {
-			b.limits.checkEmpty = func() error { return err }
-		}
 	}
 	if i.ingest {
 		return checkSorted(ctx, b)

@@ -21,8 +21,6 @@ func schedulerWith(t *testing.T, data string) string {
 		switch name := path.Base(r.URL.Path); {
 		case data == "none":
 			http.Error(w, "no leader", http.StatusInternalServerError)
-		case data == "upgrading":
-			json.NewEncoder(w).Encode(registration.Cluster{Data: registration.TxnData, Known: feature.Latest})
 		case name == "cluster":
 			finished := registration.Cluster{Data: registration.Data(data), Known: feature.Latest, Finished: feature.Latest}
 			json.NewEncoder(w).Encode(finished)
@@ -53,7 +51,6 @@ func TestADryRunFailsWhereTheImportWould(t *testing.T) {
 		{"raw", "--txn", "a,1", "the cluster holds raw keys"},
 		{"raw", "--keyspace shop", "a,1", "has no keyspaces"},
 		{"transactional", "", "a,1 b,", ""},
-		{"upgrading", "", "a,1 b,", "row 2 (line 3): a value is empty"},
 		{"transactional", "--cf write", "a,1", "has raw keys only in keyspaces"},
 		{"keyspaces", "", "a,1 red,2", "row 2 (line 3): keys that begin with r or x"},
 		{"keyspaces", "--keyspace shop", "a, red,2", ""},

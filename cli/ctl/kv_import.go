@@ -1,10 +1,8 @@
 package ctl
 
 import (
-	"context"
 	"io"
 	"os"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -12,12 +10,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/cli/rowfile"
-	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/lease"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
@@ -147,7 +143,6 @@ func (i *imports) run(cmd *cobra.Command, name string) error {
 	} else {
 		err = i.withKV(ctx, func(data records) error {
 			b.limits.txn, b.put = i.txn, data.putAll
-			b.limits.checkEmpty = sync.OnceValue(func() error { return i.checkEmptyValues(ctx) })
 			if i.ingest {
 				return i.load(ctx, &b, cmd.Flags().Changed("timeout"), p.waiting)
 			}
@@ -168,20 +163,6 @@ func (i *imports) run(cmd *cobra.Command, name string) error {
 		return i.print(cmd.OutOrStdout(), o, nil)
 	}
 	return nil
-}
-
-// checkEmptyValues returns kvclient.ErrEmptyValue if the cluster's upgrade is not finished. A commit checks
-// that too, but its error names no row, and --ingest has no commits.
-func (i *imports) checkEmptyValues(ctx context.Context) error {
-	pd, err := i.api()
-	if err != nil {
-		return err
-	}
-	levels, err := pd.Cluster(ctx)
-	if err == nil && !feature.EmptyValues.On(levels) {
-		return kvclient.ErrEmptyValue
-	}
-	return err
 }
 
 // check completes the flags about the file and parses the prefix.
@@ -248,8 +229,6 @@ type rowLimits struct {
 	txn      bool
 	// besideKeyspaces is set if the keys belong to no keyspace, in a cluster that has keyspaces.
 	besideKeyspaces bool
-	// checkEmpty returns an error if a transaction may not write an empty value. It may be nil.
-	checkEmpty func() error
 }
 
 func defaultRowLimits() rowLimits {
@@ -262,11 +241,6 @@ func defaultRowLimits() rowLimits {
 func (l rowLimits) fileRow() int { return 6*int(l.row) + 64<<10 }
 
 func (l rowLimits) check(r rowfile.Row) error {
-	if l.txn && l.checkEmpty != nil && len(r.Value) == 0 {
-		if err := l.checkEmpty(); err != nil {
-			return err
-		}
-	}
 	if time.Until(r.Expires) > lease.MaxTTL && l.txn {
 		return errors.New("it expires in more than a year, which is the longest TTL of a transaction's key")
 	}

@@ -12,10 +12,10 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/spf13/cobra"
-	"github.com/tikv/client-go/v2/oracle"
 
 	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 // mvccCommand shows the records that the stores have of a transactional key.
@@ -99,7 +99,7 @@ func (q *mvccQuery) read(ctx context.Context, o *options, c *connection, key []b
 	}
 	h.More = more
 	ts, err := c.txn.Timestamp(ctx)
-	return h, oracle.GetTimeFromTS(ts), err
+	return h, timestamp.Time(ts), err
 }
 
 // newestRecords returns at most limit commit records of a key; 0 means all. more is set if it has older ones.
@@ -193,9 +193,9 @@ func (f *forms) history(key []byte, info *kvrpcpb.MvccInfo) (h history, err erro
 			value = long[r.StartTS]
 		}
 		delete(long, r.StartTS)
-		r.Started = oracle.GetTimeFromTS(r.StartTS)
+		r.Started = timestamp.Time(r.StartTS)
 		if r.CommitTS > 0 {
-			at := oracle.GetTimeFromTS(r.CommitTS)
+			at := timestamp.Time(r.CommitTS)
 			r.Committed = &at
 		}
 		if len(value) > 0 && err == nil {
@@ -206,7 +206,7 @@ func (f *forms) history(key []byte, info *kvrpcpb.MvccInfo) (h history, err erro
 		h.Records = append(h.Records, r)
 	}
 	if l := info.GetLock(); l != nil {
-		started := oracle.GetTimeFromTS(l.StartTs)
+		started := timestamp.Time(l.StartTs)
 		add(mvccRecord{Record: "lock", Type: mvccType(l.Type), StartTS: l.StartTs, Lock: &mvccLock{
 			Primary: f.out.Show(l.Primary), Expires: started.Add(time.Duration(l.Ttl) * time.Millisecond),
 			ForUpdateTS: l.ForUpdateTs, AsyncCommit: l.UseAsyncCommit,

@@ -140,7 +140,7 @@ func serves(ctx context.Context, address, service string, dial dialer, security 
 		return errors.Errorf("%s has not caught up: %s", address, missing[0])
 	}
 	if status.Code(err) == codes.NotFound {
-		return errors.Errorf("%s does not know --caught-up: it is a scheduler, or a store of an earlier release", address)
+		return errors.Errorf("%s does not know --caught-up: it is no store", address)
 	}
 	if err != nil {
 		return errors.Annotate(err, address)

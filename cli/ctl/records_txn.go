@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tikv/client-go/v2/oracle"
-
 	"github.com/shoal-kv/shoal/cli/rowfile"
 	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/keyclient"
@@ -18,6 +16,7 @@ import (
 	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/proto/atomicpb"
 	"github.com/shoal-kv/shoal/rpc"
@@ -158,7 +157,7 @@ func (t *txnRecords) putAll(ctx context.Context, rows []rowfile.Row) error {
 		written[string(row.Key)] = true
 		writes = append(writes, keyclient.Write{Key: row.Key, Value: row.Value})
 		if !row.Expires.IsZero() {
-			expiring = append(expiring, lease.Put{Key: row.Key, Value: row.Value, Deadline: oracle.GoTimeToTS(row.Expires)})
+			expiring = append(expiring, lease.Put{Key: row.Key, Value: row.Value, Deadline: timestamp.At(row.Expires)})
 		}
 	}
 	return t.commit(ctx, writes, expiring)
@@ -196,7 +195,7 @@ func (t *txnRecords) withDeadlines(ctx context.Context, rows []rowfile.Row) (kep
 			leased++
 			continue
 		case end.Deadline != 0:
-			row.Expires = oracle.GetTimeFromTS(end.Deadline)
+			row.Expires = timestamp.Time(end.Deadline)
 		}
 		kept = append(kept, row)
 	}

@@ -10,13 +10,13 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/errorpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
-	"github.com/tikv/client-go/v2/oracle"
 	"github.com/tikv/client-go/v2/tikvrpc"
 	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
 
 	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
@@ -156,7 +156,7 @@ func (r *refusals) refusalOf(response any, refused *errorpb.Error) string {
 	for _, e := range keyErrors(response) {
 		if l := e.GetLocked(); l != nil {
 			// Only timestamps show a lock's age: this machine's clock may differ from the scheduler's.
-			return describeLock(l, oracle.GetTimeFromTS(r.latest).Add(time.Since(r.since)))
+			return describeLock(l, timestamp.Time(r.latest).Add(time.Since(r.since)))
 		}
 	}
 	return ""
@@ -185,7 +185,7 @@ func keyErrors(response any) (all []*kvrpcpb.KeyError) {
 
 // describeLock names a lock's key, its owner, and the owner's age.
 func describeLock(l *kvrpcpb.LockInfo, now time.Time) string {
-	began := oracle.GetTimeFromTS(l.LockVersion)
+	began := timestamp.Time(l.LockVersion)
 	return fmt.Sprintf("key '%s' is locked by transaction %d, which began %s ago and has the primary key '%s'",
 		form.Escaped.Show(l.Key), l.LockVersion, brief(max(0, now.Sub(began))), form.Escaped.Show(l.PrimaryLock))
 }

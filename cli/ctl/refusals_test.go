@@ -11,11 +11,11 @@ import (
 	"github.com/pingcap/kvproto/pkg/errorpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/stretchr/testify/require"
-	"github.com/tikv/client-go/v2/oracle"
 	"github.com/tikv/client-go/v2/tikvrpc"
 	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
 
 	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 // After a timeout, the error contains the reason of the last refusal, unless the request has succeeded since.
@@ -48,9 +48,9 @@ func TestALockIsDescribed(t *testing.T) {
 	ctx := rememberRefusals(t.Context())
 	began := time.Date(2099, 1, 1, 0, 0, 0, 0, time.UTC)
 	lock := &kvrpcpb.KeyError{Locked: &kvrpcpb.LockInfo{
-		Key: []byte("k"), PrimaryLock: []byte("p"), LockVersion: oracle.GoTimeToTS(began),
+		Key: []byte("k"), PrimaryLock: []byte("p"), LockVersion: timestamp.At(began),
 	}}
-	now := oracle.GoTimeToTS(began.Add(time.Hour))
+	now := timestamp.At(began.Add(time.Hour))
 	withRefusals(ctx, func(r *refusals) { r.noteTimestamp(now) })
 	for _, response := range []any{
 		&kvrpcpb.GetResponse{Error: lock},

@@ -3,10 +3,8 @@ package ctl
 import (
 	"cmp"
 	"context"
-	stderrors "errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -222,10 +220,6 @@ func (o *options) countStates(cmd *cobra.Command, meanings []string) error {
 		for _, m := range meanings {
 			name, meaning, _ := strings.Cut(m, "\t")
 			regions, err := pd.CheckRegions(ctx, checks()[name])
-			var refused *pdapi.Error
-			if stderrors.As(err, &refused) && refused.Code == http.StatusNotFound {
-				continue // a scheduler of an earlier release does not know this state
-			}
 			if err != nil {
 				return err
 			}

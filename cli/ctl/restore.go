@@ -204,7 +204,7 @@ func (r *restores) restore(ctx context.Context, cmd *cobra.Command, places []*st
 		if r.fallback != "" && stderrors.As(err, new(*backup.DamagedError)) {
 			err = fmt.Errorf("%w. %s", err, r.fallback)
 		}
-		return r.explain(ctx, advise(err))
+		return r.explain(ctx, err)
 	}
 	if o.Settings.Saved == nil && r.move == nil {
 		o.Settings.Note("a backup of an earlier release has no grants, placement rules or settings; " + r.ctl("access") +

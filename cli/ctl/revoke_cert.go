@@ -42,7 +42,7 @@ command and "list" name those that have not confirmed it.`,
 			if q.Fingerprint, err = fingerprintOf(args[0]); err != nil {
 				return err
 			}
-			if _, err := q.Key(); err != nil { // a scheduler of an earlier release accepts every form
+			if _, err := q.Key(); err != nil {
 				return err
 			}
 			return opts.changeAccess(cmd, func(ctx context.Context, pd *pdapi.Client) (api.Access, error) {

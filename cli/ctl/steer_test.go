@@ -230,7 +230,6 @@ func (r rig) operators() {
 
 func (r rig) schedulers() {
 	r.does("balancer show", api.BalanceLeader, api.BalanceRegion)
-	r.does("scheduler show", api.BalanceLeader) // the name in earlier releases
 	store := r.region("m").Leader.StoreID
 	r.does(fmt.Sprintf("balancer add evict-leader %d", store), "lets a store lead nothing")
 	r.becomes("balancer show", "evict-leader-scheduler")

@@ -2,9 +2,7 @@ package ctl
 
 import (
 	"context"
-	stderrors "errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -104,10 +102,6 @@ func (o *options) canStop(cmd *cobra.Command, names []string) (res api.CanStop, 
 			stopping = append(stopping, storesAt(stores, stores[i].Store.Address)...)
 		}
 		res, err = pd.CanStop(ctx, stopping, unreachableStores(ctx, stores, pd.Security()))
-		var refused *pdapi.Error
-		if stderrors.As(err, &refused) && refused.Code == http.StatusNotFound {
-			return errors.New("the leading scheduler has an earlier release, which lacks this check: upgrade the schedulers first")
-		}
 		return err
 	})
 	return res, err

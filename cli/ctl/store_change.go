@@ -103,7 +103,7 @@ func lostStore(stores []api.Store) uint64 {
 	removed := func(s api.Store) bool { return s.Store.StateName == api.Tombstone }
 	remaining := slices.DeleteFunc(slices.Clone(stores), removed)
 	switch {
-	case len(remaining) > 1: // a scheduler of an earlier release marks none as replaced
+	case len(remaining) > 1: // one of them may be marked as replaced
 		replaced := slices.IndexFunc(remaining, func(s api.Store) bool { return s.Store.ReplacedBy != 0 })
 		return remaining[max(replaced, 0)].Store.Id
 	case len(remaining) == 0 || remaining[0].Store.StateName == api.Up:

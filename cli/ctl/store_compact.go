@@ -3,11 +3,9 @@ package ctl
 import (
 	"context"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/docker/go-units"
-	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
@@ -56,8 +54,6 @@ func (o *options) compactStore(cmd *cobra.Command, servers statusServers, store 
 	}{Store: store}
 	cmd.PrintErrf("compacting store %d\n", store)
 	switch err := servers.call(ctx, http.MethodPost, store, "/compact", &done.Compacted); {
-	case err != nil && strings.HasSuffix(err.Error(), "404 page not found"):
-		return errors.Errorf("store %d has an earlier release, which does not compact on request", store)
 	case err != nil:
 		return o.explain(ctx, err)
 	case o.output == asJSON:

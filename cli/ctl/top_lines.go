@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -85,9 +84,6 @@ func (s statusServers) usage(ctx context.Context) (reports map[uint64]usage.Repo
 		if failures[i] == nil {
 			reports[id] = answers[i]
 			continue
-		}
-		if strings.HasSuffix(failures[i].Error(), "404 page not found") {
-			failures[i] = errors.Errorf("store %d has an earlier release, which does not report its clients", id)
 		}
 		err = cmp.Or(err, failures[i])
 		silent = append(silent, failures[i].Error())

@@ -14,9 +14,9 @@ import (
 	"github.com/pingcap/kvproto/pkg/deadlock"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/spf13/cobra"
-	"github.com/tikv/client-go/v2/oracle"
 
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
@@ -121,8 +121,8 @@ func findOpenTxns(ctx context.Context, c *connection, within keyrange.Range, old
 	if err != nil {
 		return openTxns{}, err
 	}
-	found := openTxns{now: oracle.GetTimeFromTS(now)}
-	latest := oracle.GoTimeToTS(found.now.Add(-olderThan))
+	found := openTxns{now: timestamp.Time(now)}
+	latest := timestamp.At(found.now.Add(-olderThan))
 	if olderThan <= 0 {
 		latest = now
 	}
@@ -166,7 +166,7 @@ func (o *openTxn) holds(l *kvrpcpb.LockInfo) {
 		o.keys = append(o.keys, l.Key)
 	}
 	// The client extends only the primary's lock, so the latest expiry counts.
-	if ends := oracle.GetTimeFromTS(l.LockVersion).Add(time.Duration(l.LockTtl) * time.Millisecond); ends.After(o.ends) {
+	if ends := timestamp.Time(l.LockVersion).Add(time.Duration(l.LockTtl) * time.Millisecond); ends.After(o.ends) {
 		o.ends = ends
 	}
 }
@@ -198,7 +198,7 @@ func (f *forms) openTxns(open openTxns) []openTxnJSON {
 	all := []openTxnJSON{}
 	for _, o := range open.list {
 		j := openTxnJSON{
-			StartTS: o.start, Started: oracle.GetTimeFromTS(o.start), Locks: o.locks, Keys: []string{},
+			StartTS: o.start, Started: timestamp.Time(o.start), Locks: o.locks, Keys: []string{},
 			Abandoned: o.abandoned(open.now), AsyncCommit: o.asyncCommit, WaitsFor: []lockWaiting{},
 		}
 		if o.locks > 0 {
@@ -235,7 +235,7 @@ func (f *forms) openTxnRows(t table.Writer, open openTxns) {
 		case o.locks > 0:
 			state = "expires in " + brief(o.ends.Sub(open.now))
 		}
-		began := brief(max(0, open.now.Sub(oracle.GetTimeFromTS(o.start)))) + " ago"
+		began := brief(max(0, open.now.Sub(timestamp.Time(o.start)))) + " ago"
 		t.AppendRow(table.Row{o.start, began, o.locks, strings.Join(keys, "\n"), state, strings.Join(waits, "\n")})
 	}
 }

@@ -159,7 +159,7 @@ func (o *options) mentionContention(ctx context.Context, out io.Writer, q conten
 	if err != nil {
 		return
 	}
-	c, err := q.fetch(ctx, pd) // it fails with a scheduler of an earlier release
+	c, err := q.fetch(ctx, pd)
 	if err != nil || len(c.Keys) == 0 || c.Keys[0].WaitedSeconds < 1 {
 		return
 	}

@@ -9,19 +9,19 @@ import (
 	"github.com/pingcap/kvproto/pkg/deadlock"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/stretchr/testify/require"
-	"github.com/tikv/client-go/v2/oracle"
 
 	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 // In the table long keys are cut, only a few keys are listed, and an abandoned transaction is marked.
 func TestOpenTxnRows(t *testing.T) {
 	began := time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)
-	old := openTxn{start: oracle.GoTimeToTS(began)}
+	old := openTxn{start: timestamp.At(began)}
 	for _, key := range []string{"a", "b", "c\x00", "d"} {
 		old.holds(&kvrpcpb.LockInfo{Key: []byte(key), PrimaryLock: []byte("a"), LockVersion: old.start, LockTtl: 3000})
 	}
-	later := openTxn{start: oracle.GoTimeToTS(began.Add(5 * time.Second)), waits: []*deadlock.WaitForEntry{
+	later := openTxn{start: timestamp.At(began.Add(5 * time.Second)), waits: []*deadlock.WaitForEntry{
 		{WaitForTxn: old.start, Key: []byte("b")},
 	}}
 	open := openTxns{now: began.Add(8 * time.Second), list: []*openTxn{&old, &later}}

@@ -11,10 +11,10 @@ import (
 
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
-	"github.com/tikv/client-go/v2/oracle"
 
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/watch"
 )
 
@@ -183,7 +183,7 @@ func (w *watching) timestamp(ctx context.Context, flag *momentFlag) (_ uint64, e
 		now, err = c.txn.Timestamp(ctx)
 		return err
 	})
-	return flag.at(oracle.GetTimeFromTS(now)).Timestamp, err
+	return flag.at(timestamp.Time(now)).Timestamp, err
 }
 
 // advise adds advice to an error of the watcher.
@@ -357,7 +357,7 @@ func (p *changePrinter) printChange(c *watch.Change) error {
 	}
 	at := time.Now() // raw keys have no timestamps
 	if c.CommitTS > 0 {
-		at = oracle.GetTimeFromTS(c.CommitTS)
+		at = timestamp.Time(c.CommitTS)
 	}
 	text := form.ExactTime(at) + "  "
 	if c.Deleted {

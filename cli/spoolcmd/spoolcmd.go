@@ -4,7 +4,6 @@ package spoolcmd
 
 import (
 	"context"
-	stderrors "errors"
 	"net"
 	"net/http"
 	"path/filepath"
@@ -20,7 +19,6 @@ import (
 
 	"github.com/shoal-kv/shoal/cli/daemon"
 	"github.com/shoal-kv/shoal/client"
-	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -188,11 +186,8 @@ func connect(ctx context.Context, c *client.Cluster, keyspace string) (*txnkv.Cl
 	if err := c.Follow(ctx, keyspace); err != nil {
 		return nil, err
 	}
-	// A scheduler of an earlier release shows the kind of data only to an admin. In that case a cluster of raw
-	// keys is detected only at the first write.
 	cluster, err := c.API().Cluster(ctx)
-	var refused *pdapi.Error
-	if err != nil && (!stderrors.As(err, &refused) || refused.Code != http.StatusForbidden) {
+	if err != nil {
 		return nil, err
 	}
 	if cluster.Data == registration.RawData {

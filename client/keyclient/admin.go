@@ -17,7 +17,7 @@ import (
 // keyspace, and each key includes its keyspace's prefix.
 
 // Records returns the lock of a key, and its newest commit records with their values. A limit of 0 means all
-// records. A store of release 0.6.0 ignores the limit.
+// records.
 func (c *Client) Records(ctx context.Context, key []byte, limit uint32) (*kvrpcpb.MvccInfo, error) {
 	o := c.begin(ctx)
 	o.option = atomicpb.WithRecordLimit(limit)

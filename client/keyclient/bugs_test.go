@@ -31,9 +31,6 @@ func TestDeliberateBugsOfTheClient(t *testing.T) {
 	}, bugs.Bug{
 		Name: "a bound counts as issued", File: "two_phases.go", Old: "x.bound - 1", Broken: "x.bound",
 	})
-	bugs.Catch(t, "TestOtherRegionsCommitAtAnIssuedTimestamp", bugs.Bug{
-		Name: "a store of release 0.5.0 gets a chosen timestamp", File: "two_phases.go", Old: "x.bound == 0 && commitTS", Broken: "false && commitTS",
-	})
 	bugs.Catch(t, "TestTheOutcomeOfAParallelCommit", bugs.Bug{
 		Name: "an unclear refusal is a rollback", File: "two_phases.go", Old: "x.mayStillLock = isUnclear(call, e)", Broken: "",
 	}, bugs.Bug{
@@ -42,8 +39,6 @@ func TestDeliberateBugsOfTheClient(t *testing.T) {
 		Name: "an ordinary lock decides after a lost answer", File: "parallel.go", Old: "if ordinary {", Broken: "if ordinary && false {",
 	})
 	bugs.Catch(t, "TestWhatCommitsInParallel", bugs.Bug{
-		Name: "stores of earlier releases get asynchronous locks", File: "parallel.go", Old: "!x.upgraded.Load() || ", Broken: "",
-	}, bugs.Bug{
 		Name: "a parallel commit skips a validation", File: "parallel.go", Old: " || len(x.Keys)+len(x.Ranges) > 0", Broken: "",
 	})
 	bugs.Catch(t, "TestAnAsynchronousCommitIsRecovered", bugs.Bug{

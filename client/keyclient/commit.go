@@ -39,7 +39,7 @@ type Commit struct {
 	// that succeed return the same timestamp, and after any error but Undetermined none ever succeeds.
 	Repeatable bool
 	// Sums, unless nil, receives the results of the additions by their keys. They are valid after a success.
-	// They are missing after a lost answer, and from a store of an earlier release.
+	// They are missing after a lost answer.
 	Sums map[string][]byte
 }
 
@@ -51,8 +51,6 @@ type committer struct {
 	Commit
 	// began is the time of Commit.Start.
 	began time.Duration
-	// lockReads is set if a store cannot validate, so that the keys that were read must be locked instead.
-	lockReads bool
 	// options is the result of expiryOptions. keepsBindings is set if Writes ends with the bindings of computed
 	// keys, out of order. These bindings name the values that the client has computed, so no store may compute
 	// the values again.
@@ -89,31 +87,19 @@ func (c *Client) Commit(ctx context.Context, txn Commit) (commitTS uint64, err e
 	if len(txn.Writes) == 0 {
 		return txn.ReadAt, nil
 	}
-	now := c.env.Now()
-	x := &committer{Client: c, ctx: ctx, Commit: c.fullCommit(txn), began: now - txn.Age}
-	if c.config.CheckEmptyValue != nil && slices.ContainsFunc(txn.Writes, putsEmptyValue) {
-		if err := c.config.CheckEmptyValue(ctx); err != nil {
-			return x.agree(0, err)
-		}
-	}
+	x := &committer{Client: c, ctx: ctx, Commit: c.fullCommit(txn), began: c.env.Now() - txn.Age}
 	x.options = x.expiryOptions()
-	x.lockReads = now < time.Duration(c.oldStoreUntil.Load()) && x.canLockReads()
 	if x.isSmall() {
 		commitTS, err = x.commitAtOnce()
-		if errcode.Of(err) == errcode.OldStore && x.canLockReads() {
-			x.lockReads, err = true, errManyRegions
-		}
 		if err == nil {
 			return commitTS, nil
 		}
 		if err != errManyRegions {
-			return x.agree(0, explainOldStore(err))
+			return x.agree(0, err)
 		}
 	}
 	return x.commitInTwoPhases()
 }
-
-func putsEmptyValue(w Write) bool { return w.Op == atomicpb.Put && len(w.Value) == 0 }
 
 // agree returns the outcome of all copies of a repeatable commit, after this copy has ended with an outcome.
 // Another copy may have committed at another timestamp, or may still commit after this one has failed.
@@ -212,8 +198,6 @@ func (x *committer) commitAtOnce() (uint64, error) {
 		switch lock := resp.Refused.GetLocked(); {
 		case err != nil && errcode.Of(err) == errcode.Unavailable: // the store has not said that nothing happened
 			return x.settleRefusal(err)
-		case errcode.Of(err) == errcode.Invalid && slices.ContainsFunc(x.Writes, isExtremum):
-			return 0, errManyRegions // the store may be of release 0.6.0, and in two phases the client computes
 		case err != nil:
 			return 0, err
 		case resp.TwoPhases:
@@ -233,8 +217,6 @@ func (x *committer) commitAtOnce() (uint64, error) {
 		}
 	}
 }
-
-func isExtremum(w Write) bool { return w.Op == atomicpb.Max || w.Op == atomicpb.Min }
 
 // noteSums records the results of the additions, which are in the order of the writes.
 func (x *committer) noteSums(sums [][]byte) {
@@ -359,22 +341,4 @@ func (x *committer) checkKept(ctx context.Context) error {
 		return call.keyFailure(refused)
 	}
 	return nil
-}
-
-// oldStoreFor is how long commits lock the keys that they have read, after a store could not validate them.
-const oldStoreFor = 10 * time.Second
-
-// canLockReads reports whether prewrites can replace the validation. They protect no range, and find only the
-// changes since the transaction's start.
-func (x *committer) canLockReads() bool {
-	return len(x.Ranges) == 0 && (x.ReadAt == 0 || x.ReadAt == x.Start)
-}
-
-// explainOldStore replaces the refusal of a store that cannot validate. It returns other errors unchanged.
-func explainOldStore(err error) error {
-	if errcode.Of(err) != errcode.OldStore {
-		return err
-	}
-	return errcode.Errorf(errcode.OldStore, "a store is of a release before 0.6.0, and cannot check that the "+
-		"transaction's reads are still valid; nothing was written: upgrade all stores (`shoal ctl store` shows their versions)")
 }

@@ -212,33 +212,6 @@ func TestAnAsynchronousCommitIsRecovered(t *testing.T) {
 	require.Subset(t, e.sent, []string{"resolve [b] at 9", "resolve [z] at 9"})
 }
 
-// The client never falls back to snapshot isolation: it locks the keys that it has read, and refuses a range.
-func TestCommitsOnStoresOfAnEarlierRelease(t *testing.T) {
-	c, e := newScripted(func(req Request) Response {
-		if _, is := req.(*kvrpcpb.RawCoprocessorRequest); is {
-			return &kvrpcpb.RawCoprocessorResponse{Error: "this request is not supported by this server"}
-		}
-		return succeed(req)
-	})
-	_, err := c.Commit(t.Context(), reading("a"))
-	require.NoError(t, err)
-	require.Contains(t, e.sent, "prewrite above 6, Lock a, Put b")
-
-	_, err = c.Commit(t.Context(), reading("z"))
-	require.True(t, errcode.RolledBack(err), "the validation shows the store's release")
-	_, err = c.Commit(t.Context(), reading("z"))
-	require.NoError(t, err)
-	require.Contains(t, e.sent, "prewrite above 6, Lock z")
-
-	for _, prefix := range []string{"a", "z"} {
-		txn := reading()
-		txn.Ranges = []keyrange.Range{keyrange.Prefix([]byte(prefix))}
-		_, err = c.Commit(t.Context(), txn)
-		require.Equal(t, errcode.OldStore, errcode.Of(err))
-		require.ErrorContains(t, err, "upgrade all stores")
-	}
-}
-
 // A reader whose clock is ahead pushes every commit timestamp, also if the transaction has read nothing.
 func TestABlindCommitIsNotPushedForever(t *testing.T) {
 	c, e := newScripted(nil)
@@ -342,7 +315,7 @@ func TestTheNextAttemptAllowsForASlowFirstPrewrite(t *testing.T) {
 		return ttl
 	}
 	require.Less(t, firstTTL(false), upload)
-	_, err := c.Commit(t.Context(), Commit{Start: 5, Writes: []Write{{Key: []byte("b")}, {Key: []byte("z")}}})
+	_, err := c.Commit(t.Context(), repeating("b", "z"))
 	require.NoError(t, err)
 	require.Greater(t, firstTTL(true), upload+baseTTL, "the small commit was less slow")
 	require.Less(t, firstTTL(false), upload, "the locks of a dead client would block others for nothing")
@@ -371,24 +344,6 @@ func TestAnOutageLengthensNoLaterTTL(t *testing.T) {
 	require.EqualValues(t, (baseTTL + slowTTL).Milliseconds(), ttl)
 }
 
-// T29: the store of the primary key has chosen a timestamp that the scheduler has not issued yet. The other
-// store has returned no bound, so it may be of release 0.5.0.
-func TestOtherRegionsCommitAtAnIssuedTimestamp(t *testing.T) {
-	c, e := newScripted(nil)
-	e.answer = func(req Request) Response {
-		switch q := req.(type) {
-		case *kvrpcpb.RawCoprocessorRequest:
-			return &kvrpcpb.RawCoprocessorResponse{Data: (&atomicpb.Response{CommitTS: e.ts + 1}).Encode()}
-		case *kvrpcpb.CommitRequest:
-			require.LessOrEqual(t, q.CommitVersion, e.ts)
-		}
-		return succeed(req)
-	}
-	_, err := c.Commit(t.Context(), Commit{Start: 5, Writes: []Write{{Key: []byte("b")}, {Key: []byte("z")}}})
-	require.NoError(t, err)
-	require.Equal(t, []string{"prewrite above 0, Put z", "atomic", "commit [z] at 12"}, e.sent)
-}
-
 // The time runs out during one of the repetitions of a throttled commit.
 func TestARefusalOutlastsTheLastAttempt(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
@@ -411,22 +366,4 @@ func TestARefusalOutlastsTheLastAttempt(t *testing.T) {
 	_, err := c.Commit(ctx, reading())
 	require.Equal(t, errcode.Throttled, errcode.Of(err))
 	require.Equal(t, []string{"atomic", "atomic", "Cleanup", "Get"}, e.sent)
-}
-
-func TestARefusedEmptyValueIsNotSent(t *testing.T) {
-	c, e := newScripted(succeed)
-	refusal := errcode.Errorf(errcode.Unsupported, "not yet")
-	c.config.CheckEmptyValue = func(context.Context) error { return refusal }
-	txn := Commit{Start: 5, Writes: []Write{{Op: atomicpb.Delete, Key: []byte("a")}, {Key: []byte("b")}}}
-	_, err := c.Commit(t.Context(), txn)
-	require.Equal(t, refusal, err)
-	require.Empty(t, e.sent)
-
-	txn.Repeatable = true
-	_, err = c.Commit(t.Context(), txn)
-	require.Equal(t, refusal, err)
-	require.Contains(t, e.sent, "Cleanup", "no copy may commit after the upgrade")
-
-	_, err = c.Commit(t.Context(), Commit{Start: 6, Writes: txn.Writes[:1]})
-	require.NoError(t, err, "a deletion is no empty value")
 }

@@ -106,9 +106,6 @@ type Config struct {
 	// Leases has the bindings of the keys that expire (computed.go). If it is nil, the client marks no value as
 	// permanent, and its additions keep no expiry.
 	Leases lease.Store
-	// CheckEmptyValue is called before a commit with an empty value, and its error rejects the commit. It may
-	// be nil.
-	CheckEmptyValue func(context.Context) error
 }
 
 // Client is safe for concurrent use if its Env is.
@@ -120,19 +117,8 @@ type Client struct {
 	regions regionCache
 	// nextReplica chooses the replicas of stale reads.
 	nextReplica atomic.Uint32
-	// oldStoreUntil is the time until which commits assume that some store is of an earlier release.
-	oldStoreUntil atomic.Int64
-	// unconfirmedUntil is the time until which all reads have a timestamp (present.go).
-	unconfirmedUntil atomic.Int64
-	// getsPages is set if the last answer to a scan was a page. Stores of earlier releases send none.
-	getsPages atomic.Bool
-	// upgraded is set once a store has returned a bound. All stores then have feature.Bounds permanently, and
-	// end asynchronous commits for the clients that cannot (T35).
-	upgraded atomic.Bool
 	// slow is nil until a first prewrite has been slow (heartbeat.go).
 	slow atomic.Pointer[slowPrewrite]
-	// issued is one of the latest timestamps that the client has received.
-	issued atomic.Uint64
 }
 
 // New returns a client. It sends no request.
@@ -150,11 +136,7 @@ func New(env Env, config Config) *Client {
 
 // Timestamp returns a new timestamp.
 func (c *Client) Timestamp(ctx context.Context) (uint64, error) {
-	ts, err := c.env.Timestamp(ctx)
-	if ts > c.issued.Load() { // a lost race keeps a timestamp that is only slightly older
-		c.issued.Store(ts)
-	}
-	return ts, err
+	return c.env.Timestamp(ctx)
 }
 
 // Bounds returns the range of the client's keys, with their prefix.

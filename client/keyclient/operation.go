@@ -273,7 +273,7 @@ func (o *operation) reshape(r *route, store uint64, now *errorpb.EpochNotMatch) 
 	}
 }
 
-// codeOf returns the code of a store's error. Stores of earlier releases send none.
+// codeOf returns the code of a store's error. The answer to a single call has none.
 func codeOf(sent errcode.Code, text string) errcode.Code {
 	if sent != errcode.Unavailable {
 		return sent

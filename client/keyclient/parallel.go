@@ -31,7 +31,7 @@ const maxParallelKeys, maxParallelKeyBytes = 16, 4 << 10
 // parallel commit also keeps the keys of the primary region locked for one more replicated write. So
 // additions never commit in parallel, and neither does a transaction that has had a conflict.
 func (x *committer) mayCommitInParallel() bool {
-	if !x.upgraded.Load() || x.Repeated || len(x.Keys)+len(x.Ranges) > 0 || len(x.Writes) > maxParallelKeys {
+	if x.Repeated || len(x.Keys)+len(x.Ranges) > 0 || len(x.Writes) > maxParallelKeys {
 		return false
 	}
 	size := 0

@@ -15,8 +15,8 @@ import (
 	"github.com/shoal-kv/shoal/proto/errtext"
 )
 
-// newUpgraded returns a client that has received a bound. The stores have the bounds 7 for b, and 9 for z.
-func newUpgraded(t *testing.T) (*Client, *scripted) {
+// newRouted returns a client that knows its regions. The stores have the bounds 7 for b, and 9 for z.
+func newRouted(t *testing.T) (*Client, *scripted) {
 	c, e := newScripted(bounding(map[string]uint64{"b": 7, "z": 9}))
 	_, err := c.Commit(t.Context(), writing("b", "z"))
 	require.NoError(t, err)
@@ -26,8 +26,8 @@ func newUpgraded(t *testing.T) (*Client, *scripted) {
 
 // These are the figures of docs/internals/client.md.
 func TestTheCostOfAParallelTransfer(t *testing.T) {
-	c, e := newUpgraded(t)
-	require.EqualValues(t, 9, transfer(t, c))
+	c, e := newRouted(t)
+	require.EqualValues(t, 9, transfer(t, c, false))
 	require.Equal(t, []string{
 		"BatchGet", "BatchGet", "prewrite above 0, Put b, async with [z]", "prewrite above 0, Put z, async with []",
 		"commit [b] at 9", "commit [z] at 9",
@@ -42,7 +42,7 @@ func TestWhatCommitsInParallel(t *testing.T) {
 		_, _ = c.Commit(t.Context(), txn)
 		return slices.ContainsFunc(e.sent, func(sent string) bool { return strings.Contains(sent, "async") })
 	}
-	c, e := newUpgraded(t)
+	c, e := newRouted(t)
 	require.True(t, isParallel(c, e, writing("b", "z")))
 	for name, change := range map[string]func(*Commit){
 		"a read":           func(txn *Commit) { txn.ReadAt, txn.Keys = 5, [][]byte{[]byte("a")} },
@@ -57,11 +57,6 @@ func TestWhatCommitsInParallel(t *testing.T) {
 		txn := writing("b", "z")
 		change(&txn)
 		require.False(t, isParallel(c, e, txn), name)
-	}
-
-	c, e = newScripted(bounding(nil))
-	for range 2 {
-		require.False(t, isParallel(c, e, writing("b", "z")), "no store has returned a bound")
 	}
 }
 
@@ -99,7 +94,7 @@ func TestTheOutcomeOfAParallelCommit(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			c, e := newUpgraded(t)
+			c, e := newRouted(t)
 			stores := e.answer
 			e.answer = func(req Request) Response {
 				switch q := req.(type) {
@@ -148,7 +143,7 @@ func orLost[R interface {
 // The readers of b would wait for as long as the transaction waits for the lock of z.
 func TestAParallelCommitWaitsForNoRunningTransaction(t *testing.T) {
 	for _, running := range []bool{false, true} {
-		c, e := newUpgraded(t)
+		c, e := newRouted(t)
 		stores, prewrites := e.answer, 0
 		e.answer = func(req Request) Response {
 			switch q := req.(type) {

@@ -3,7 +3,6 @@ package keyclient
 import (
 	"cmp"
 	"context"
-	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
@@ -15,24 +14,14 @@ import (
 // confirmation, or if the read meets a lock, the client reads again with a timestamp. It never continues a
 // read of the present with a second request, which would see a later state.
 
-const (
-	// presentRows is the greatest number of rows that a scan requests without a timestamp. A longer scan would
-	// often meet a write, and the timestamp is a small part of its cost.
-	presentRows = 64
-	// unconfirmedFor is how long all reads use timestamps after a store has not confirmed a read of the present.
-	unconfirmedFor = time.Second
-)
-
-func (c *Client) triesPresent() bool { return c.env.Now() >= time.Duration(c.unconfirmedUntil.Load()) }
-
-func (c *Client) noteUnconfirmed() { c.unconfirmedUntil.Store(int64(c.env.Now() + unconfirmedFor)) }
+// presentRows is the greatest number of rows that a scan requests without a timestamp. A longer scan would
+// often meet a write, and the timestamp is a small part of its cost.
+const presentRows = 64
 
 // GetPresent returns the present row of a key.
 func (c *Client) GetPresent(ctx context.Context, key []byte) (Row, error) {
-	if c.triesPresent() {
-		if row, ok, err := c.getWithoutTimestamp(ctx, key); ok || err != nil {
-			return row, err
-		}
+	if row, ok, err := c.getWithoutTimestamp(ctx, key); ok || err != nil {
+		return row, err
 	}
 	ts, err := c.Timestamp(ctx)
 	if err != nil {
@@ -54,7 +43,6 @@ func (c *Client) getWithoutTimestamp(ctx context.Context, key []byte) (row Row, 
 	case resp.Error != nil:
 		return row, false, call.keyFailure(resp.Error)
 	case resp.CommitTs == 0:
-		c.noteUnconfirmed()
 		return row, false, nil
 	case resp.NotFound:
 		return Row{Key: key}, true, nil
@@ -68,7 +56,7 @@ func (c *Client) getWithoutTimestamp(ctx context.Context, key []byte) (row Row, 
 // after ctx has ended, when the second scan could only report the timeout.
 func (c *Client) ScanPresent(ctx context.Context, q Scan) (rows []Row, ok bool, err error) {
 	rest, limit := c.fullRange(q.Range), cmp.Or(q.Limit, presentRows)
-	if limit > presentRows || rest.Empty() || !c.triesPresent() {
+	if limit > presentRows || rest.Empty() {
 		return nil, false, nil
 	}
 	o, whole := c.begin(ctx), false
@@ -93,9 +81,6 @@ func (c *Client) ScanPresent(ctx context.Context, q Scan) (rows []Row, ok bool, 
 // set if the region contains the scan's range.
 func (c *Client) presentRowsOf(call *Call, q *Scan, whole bool) (rows []Row, ok bool) {
 	page, isPage := call.Response.(*atomicpb.Page)
-	if !isPage && call.Response.(*kvrpcpb.ScanResponse).Error == nil {
-		c.noteUnconfirmed()
-	}
 	if !isPage || !page.Has(atomicpb.ShowsPresent) || page.Has(atomicpb.HasLocks) {
 		return nil, false
 	}

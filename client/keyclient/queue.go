@@ -8,8 +8,7 @@ import (
 	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
-// Queue sends a request to the queue at the leader of a key. A store of an earlier release refuses it with
-// OldStore.
+// Queue sends a request to the queue at the leader of a key.
 func (c *Client) Queue(ctx context.Context, q atomicpb.QueueRequest) (atomicpb.QueueAnswer, error) {
 	o := c.begin(ctx)
 	q.Key = c.full(q.Key)

@@ -72,7 +72,7 @@ func (c *Client) Walk(ctx context.Context, s Snapshot, q Scan, visit func([]Row)
 	if w.rest.Empty() {
 		return nil
 	}
-	if c.getsPages.Load() { // the store limits the size of the answer
+	if !c.config.Raw { // the store limits the size of the answer
 		w.q.Steps.First = max(q.Steps.First, q.Limit)
 	}
 	defer w.abandon()
@@ -104,7 +104,6 @@ func (w *walk) take(ctx context.Context, p *part, visit func([]Row) (bool, error
 	}
 	wanted := w.wanted // a part that was requested in advance may have more rows
 	if p.page != nil {
-		w.q.Steps.Saw(p.page.Size() / max(p.page.Len(), 1)) // the next store may not end its answer at a size
 		w.pass(p.read, p.page.Len())
 		w.prefetchAfter(ctx, p.page, p.full)
 		return w.visitPage(p.page, wanted, visit)
@@ -177,12 +176,8 @@ func (w *walk) fetch(ctx context.Context, rest keyrange.Range, limit int) (p par
 		return part{limit: limit, err: err}
 	}
 	p.limit = limit
-	page, isPage := call.Response.(*atomicpb.Page)
-	if w.getsPages.Load() != isPage {
-		w.getsPages.Store(isPage)
-	}
 	var last []byte
-	if isPage {
+	if page, isPage := call.Response.(*atomicpb.Page); isPage {
 		last, p.err = p.setPage(page, limit)
 	} else {
 		last, p.err = p.setPairs(call, limit)
@@ -209,7 +204,7 @@ func (p *part) setPage(page *atomicpb.Page, limit int) (last []byte, err error) 
 	return present(last), err
 }
 
-// setPairs is setPage for raw keys, and for the answer of an earlier release.
+// setPairs is setPage for raw keys, and for an answer with an error.
 func (p *part) setPairs(call *Call, limit int) (last []byte, err error) {
 	if p.pairs, err = pairsOf(call); len(p.pairs) < limit {
 		return nil, err
@@ -257,7 +252,7 @@ func keyOf(p *kvrpcpb.KvPair) []byte {
 }
 
 // rowsOf returns the rows of a scan's pairs. It reads locked keys again, which resolves their locks, and also
-// the keys whose versions a store of an earlier release has not returned.
+// the keys whose wanted versions are missing.
 func (c *Client) rowsOf(ctx context.Context, s Snapshot, pairs []*kvrpcpb.KvPair, versions bool) ([]Row, error) {
 	rows := make([]Row, len(pairs))
 	var again []Row

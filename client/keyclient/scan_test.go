@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/pingcap/kvproto/pkg/errorpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
@@ -135,17 +134,14 @@ func TestALongScanRequestsPagesInParallel(t *testing.T) {
 	}
 }
 
-func TestAScanWithALimitNeedsOneRequestOnceStoresSendPages(t *testing.T) {
+func TestAScanWithALimitNeedsOneRequest(t *testing.T) {
 	keys := make([][]byte, 2000)
 	for n := range keys {
 		keys[n] = keyForms["decimal"](nil, n)
 	}
 	c, e := newPaging(keys, len(keys))
-	for _, rounds := range []int{4, 1} {
-		e.rounds = 0
-		require.Len(t, walked(t, c, Scan{Limit: 1000}, 0), 1000)
-		require.Equal(t, rounds, e.rounds)
-	}
+	require.Len(t, walked(t, c, Scan{Limit: 1000}, 0), 1000)
+	require.Equal(t, 1, e.rounds)
 }
 
 // T37: a scan without a timestamp counts only if one page has all its rows. The regions meet at m.
@@ -171,7 +167,7 @@ func TestWhichScansNeedATimestamp(t *testing.T) {
 	}
 }
 
-// T37: a store of an earlier release reads at version 0, and its answer must not count.
+// T37: a store that ignores the option reads at version 0, and its answer must not count.
 func TestAnUnconfirmedGetIsRepeatedWithATimestamp(t *testing.T) {
 	c, e := newScripted(func(req Request) Response {
 		if req.(*kvrpcpb.GetRequest).Version == 0 {
@@ -179,39 +175,10 @@ func TestAnUnconfirmedGetIsRepeatedWithATimestamp(t *testing.T) {
 		}
 		return &kvrpcpb.GetResponse{Value: []byte("v")}
 	})
-	for _, step := range []struct {
-		after  time.Duration
-		rounds int
-	}{{0, 2}, {unconfirmedFor - 1, 1}, {1, 2}} {
-		e.now, e.rounds = e.now+step.after, 0
-		row, err := c.GetPresent(t.Context(), []byte("k"))
-		require.NoError(t, err)
-		require.Equal(t, "v", string(row.Value))
-		require.Equal(t, step.rounds, e.rounds)
-	}
-}
-
-// The regions meet at m, and a store of an earlier release leads the second one. It would send all rows that
-// the client requests.
-func TestPagesOfLargeRowsKeepTheStepsSmall(t *testing.T) {
-	const size = 400 << 10
-	c, e := newPaging(nil, 0)
-	pages, most := 0, uint32(0)
-	e.answer = func(req Request) Response {
-		q, page := req.(*kvrpcpb.ScanRequest), atomicpb.NewPage()
-		if string(q.StartKey) >= "m" {
-			most = max(most, q.Limit)
-			return &kvrpcpb.ScanResponse{}
-		}
-		pages++
-		page.Add(fmt.Append(nil, "a", pages), make([]byte, size), 0)
-		if pages < 5 {
-			page.Set(atomicpb.Cut)
-		}
-		return page
-	}
-	require.Len(t, walked(t, c, Scan{Range: keyrange.Range{End: []byte("n")}}, 0), 5)
-	require.LessOrEqual(t, int(most)*size, 2*stepBytes)
+	row, err := c.GetPresent(t.Context(), []byte("k"))
+	require.NoError(t, err)
+	require.Equal(t, "v", string(row.Value))
+	require.Equal(t, 2, e.rounds)
 }
 
 func TestAPageOfLocksIsReadInSteps(t *testing.T) {
@@ -222,7 +189,6 @@ func TestAPageOfLocksIsReadInSteps(t *testing.T) {
 			keys[n] = keyForms["decimal"](nil, n)
 		}
 		c, e := newPaging(keys, count)
-		c.getsPages.Store(true)
 		value := make([]byte, size)
 		e.answer = func(req Request) Response {
 			if q, ok := req.(*kvrpcpb.BatchGetRequest); ok {
@@ -249,7 +215,6 @@ func TestLockedRowsThatAStoreRefusesTogether(t *testing.T) {
 		keys[n] = keyForms["decimal"](nil, n)
 	}
 	c, e := newPaging(keys, count)
-	c.getsPages.Store(true)
 	value := []byte("v")
 	e.answer = func(req Request) Response {
 		switch q := req.(type) {

@@ -58,11 +58,7 @@ func (x *committer) commitInTwoPhases() (commitTS uint64, err error) {
 	if err == errManyRegions {
 		commitTS, locked, err = x.commitPrimaryFirst(locked, mutations)
 	}
-	if errcode.Of(err) == errcode.OldStore && x.canLockReads() {
-		x.oldStoreUntil.Store(int64(x.env.Now() + oldStoreFor))
-		err = rolledBack("a store of an earlier release cannot validate it")
-	}
-	commitTS, err = x.agree(commitTS, explainOldStore(err))
+	commitTS, err = x.agree(commitTS, err)
 	if len(locked) > 0 && errcode.Of(err) != errcode.Undetermined {
 		x.env.Background(x.ctx, func(ctx context.Context) { x.finish(ctx, locked, commitTS) })
 	}
@@ -114,7 +110,7 @@ func (x *committer) commitPrimaryFirst(locked []span, mutations []*kvrpcpb.Mutat
 // validate all reads that no prewrite protects. Otherwise it returns 0.
 func (x *committer) writesAtPrimary() int {
 	r := x.regions.find(x.primary())
-	if r == nil || x.keepsBindings || x.lockReads || x.Repeatable || !x.isSmall() || x.ReadAt != 0 && x.ReadAt < x.Start {
+	if r == nil || x.keepsBindings || x.Repeatable || !x.isSmall() || x.ReadAt != 0 && x.ReadAt < x.Start {
 		return 0
 	}
 	n := slices.IndexFunc(x.Writes, func(w Write) bool { return !r.Contains(w.Key) })
@@ -139,7 +135,6 @@ func (x *committer) commitPrimaryLast(writes int, others []span, mutations []*kv
 	}
 	first := x.upTo(writes)
 	if !x.unbounded {
-		x.upgraded.Store(true)
 		first.above = x.bound - 1
 	} else if first.above, err = x.Timestamp(x.ctx); err != nil {
 		return 0, err
@@ -167,19 +162,11 @@ func (x *committer) mutations() ([]*kvrpcpb.Mutation, error) {
 		}
 		all = append(all, m)
 	}
-	if x.lockReads {
-		for _, key := range x.Keys {
-			all = append(all, &kvrpcpb.Mutation{Op: kvrpcpb.Op_Lock, Key: key})
-		}
-	}
 	return all, nil
 }
 
 // readsToValidate returns the reads that no prewrite protects.
 func (x *committer) readsToValidate() []span {
-	if x.lockReads {
-		return nil
-	}
 	reads := keySpans(x.Keys)
 	for _, w := range x.Writes {
 		if w.Read && x.ReadAt < x.Start {
@@ -356,14 +343,6 @@ func (x *committer) validate(reads []span, commitTS uint64) error {
 // finish commits the remaining keys, or rolls them back if commitTS is 0. If it fails, the next client that
 // meets one of the locks resolves it.
 func (x *committer) finish(ctx context.Context, locked []span, commitTS uint64) {
-	// T29: a store may have chosen commitTS, one above the scheduler's last timestamp. A store of release 0.5.0
-	// takes the timestamp of each such request for an issued one, and would choose its next commits too high.
-	// A cluster in which a store has returned a bound admits no such store.
-	if x.bound == 0 && commitTS > x.issued.Load() {
-		if _, err := x.Timestamp(ctx); err != nil {
-			return
-		}
-	}
 	o := x.begin(ctx)
 	_ = o.sendAll(locked, func(in []span, to *kvrpcpb.Context) Request {
 		if commitTS == 0 {

@@ -39,27 +39,34 @@ func writing(keys ...string) Commit {
 	return txn
 }
 
+// repeating is writing for an attempt after a conflict, which never commits in parallel.
+func repeating(keys ...string) Commit {
+	txn := writing(keys...)
+	txn.Repeated = true
+	return txn
+}
+
 // transfer reads and writes the keys b and z, and returns the commit timestamp.
-func transfer(t *testing.T, c *Client) uint64 {
+func transfer(t *testing.T, c *Client, repeated bool) uint64 {
 	txn, accounts := c.Begin(), []Row{{Key: []byte("b")}, {Key: []byte("z")}}
 	require.NoError(t, txn.Fill(t.Context(), accounts))
 	for _, account := range accounts {
 		require.NoError(t, txn.Write(Write{Key: account.Key, Value: []byte("v")}))
 	}
-	commitTS, err := txn.Commit(t.Context(), false)
+	commitTS, err := txn.Commit(t.Context(), repeated)
 	require.NoError(t, err)
 	return commitTS
 }
 
 // These are the figures of docs/internals/client.md.
-func TestTheCostOfATransfer(t *testing.T) {
+func TestTheCostOfATransferAfterAConflict(t *testing.T) {
 	for name, want := range map[string]struct {
 		bound              uint64
 		waited, timestamps int
-	}{"with a bound": {12, 4, 1}, "without": {0, 5, 3}} {
+	}{"with a bound": {12, 4, 1}, "without": {0, 5, 2}} {
 		t.Run(name, func(t *testing.T) {
 			c, e := newScripted(bounding(map[string]uint64{"z": want.bound}))
-			commitTS := transfer(t, c)
+			commitTS := transfer(t, c, true)
 			require.Len(t, e.sent, 5)
 			require.Equal(t, []string{"prewrite above 0, Put z", "atomic", fmt.Sprint("commit [z] at ", commitTS)}, e.sent[2:])
 			require.Equal(t, want.waited, e.waited, "round trips")
@@ -72,7 +79,7 @@ func TestTheCostOfATransfer(t *testing.T) {
 func TestACommitIsAboveAllBounds(t *testing.T) {
 	for _, tc := range []struct{ z, zz, want uint64 }{{7, 9, 9}, {9, 7, 9}, {7, 0, 12}, {0, 7, 12}, {0, 0, 12}} {
 		c, _ := newScripted(bounding(map[string]uint64{"z": tc.z, "zz": tc.zz}))
-		commitTS, err := c.Commit(t.Context(), writing("b", "z", "zz"))
+		commitTS, err := c.Commit(t.Context(), repeating("b", "z", "zz"))
 		require.NoError(t, err)
 		require.Equal(t, tc.want, commitTS, "bounds %d and %d", tc.z, tc.zz)
 	}
@@ -88,7 +95,7 @@ func TestACommitInTwoPhasesIgnoresBounds(t *testing.T) {
 		}
 		return stores(req)
 	})
-	_, err := c.Commit(t.Context(), writing("b", "z"))
+	_, err := c.Commit(t.Context(), repeating("b", "z"))
 	require.NoError(t, err)
 	require.Equal(t, []string{"commit [b] at 11", "commit [z] at 11"}, e.sent[len(e.sent)-2:])
 }

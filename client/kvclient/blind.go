@@ -21,7 +21,7 @@ func (c *Client) isBlind(ctx context.Context, r *Request) bool {
 	return len(keys) == len(r.Ops) && c.keys.InOneRegion(ctx, keys[0], keys[len(keys)-1])
 }
 
-// applyBlind makes one attempt. It can have a conflict after a split, or at a store of an earlier release.
+// applyBlind makes one attempt. It can have a conflict after a split.
 func (c *Client) applyBlind(ctx context.Context, r *Request) (Result, error) {
 	var terms keyclient.Terms
 	if r.Computes() {

@@ -48,7 +48,7 @@ type Options struct {
 	// KnowsSafePoint is for a caller that follows the cluster's state, and sets the SafePoint of each Level.
 	// Otherwise the client asks the scheduler.
 	KnowsSafePoint bool
-	// Restores is for a restore. It may write empty values even during an upgrade, and it writes the keys that
+	// Restores is for a restore. It writes the keys that
 	// expire apart from their bindings.
 	Restores bool
 	// Wrap may return an Env that observes the requests. It may be nil.
@@ -96,7 +96,6 @@ func Open(ctx context.Context, cluster *client.Cluster, o Options) (_ *Client, e
 	}
 	if !o.Raw && !o.Restores {
 		config.Leases = c.leases
-		config.CheckEmptyValue = (&emptyValues{levels: cluster.API().Cluster}).check
 	}
 	if c.reads.Env = c.conn; o.Wrap != nil {
 		c.reads.Env = o.Wrap(c.conn)

@@ -22,7 +22,7 @@ import (
 type LockWaiter struct {
 	keys    *keyclient.Client
 	request atomicpb.QueueRequest
-	// pauses are for a waiter that must poll, because the store is of an earlier release or its queues are full.
+	// pauses are for a waiter that must poll, because the store's queues are full.
 	pauses wait.Backoff
 }
 

@@ -16,7 +16,7 @@ import (
 	"github.com/shoal-kv/shoal/shoaltest"
 )
 
-// withoutQueues answers like a store of an earlier release.
+// withoutQueues answers like a store that refuses every request to a queue.
 type withoutQueues struct{ keyclient.Env }
 
 func (w withoutQueues) Exchange(ctx context.Context, calls []keyclient.Call) {

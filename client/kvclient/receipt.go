@@ -104,7 +104,7 @@ func (r *Request) receipt(start uint64, rows []Row, refused error) Row {
 }
 
 // blameReceipt explains the error of a request that only deletes, if there is no space for its receipt. That
-// happens on full disks, and in a full keyspace if the receipt is large or the store is of release 0.4.0. The
+// happens on full disks, and in a full keyspace if the receipt is large. The
 // caller must decide to do without one: a repetition could then delete a value that was written in between.
 func (r *Request) blameReceipt(err error) error {
 	if errcode.Of(err) != errcode.Full || r.Receipt == nil || r.Has(Put) || r.Computes() {

@@ -190,7 +190,7 @@ func (r *Request) Validate(raw bool) error {
 	switch {
 	case len(keys) == 0:
 		return errcode.Errorf(errcode.Invalid, "the request has no operation")
-	case r.Locking != 0 && len(r.Ops[0].Value) == 0: // a client of release 0.6.0 would find the lock free
+	case r.Locking != 0 && len(r.Ops[0].Value) == 0:
 		return errcode.Errorf(errcode.Invalid, "the value of a lock is empty: send one, such as the holder's name")
 	case r.Transaction == nil && len(r.Checks)+len(r.Ops) > MaxOps:
 		return ErrTooManyOps

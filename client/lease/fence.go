@@ -11,9 +11,6 @@ import (
 // A fenced write checks the key of its lock without changing it. That key remains for a moment after its
 // lease has ended, and the write must fail from the end on. So a transaction that checks a key which is due
 // for deletion deletes the key instead, and begins again.
-//
-// On stores of earlier releases the check also locks the key. There a holder that no longer renews, but sends
-// one fenced write after another, would otherwise keep the deletion from ever committing.
 
 // DeleteExpired returns nil if the caller may lock these users' rows. If the lease or the TTL of a row has
 // ended, it commits the deletion, and returns ErrConflict. It must precede the transaction's own writes.

@@ -13,32 +13,32 @@ import (
 
 // Access returns the grants of all certificates.
 func (c *Client) Access(ctx context.Context) (res api.Access, err error) {
-	return res, leading(c.own(ctx, "/access", &res))
+	return res, c.own(ctx, "/access", &res)
 }
 
 // Grant gives a right to the owner of a certificate.
 func (c *Client) Grant(ctx context.Context, g access.Grant) (res api.Access, err error) {
-	return res, leading(c.doAt(ctx, http.MethodPost, api.OwnPrefix+"/access/grant", g, &res))
+	return res, c.doAt(ctx, http.MethodPost, api.OwnPrefix+"/access/grant", g, &res)
 }
 
 // Revoke removes grants of a certificate.
 func (c *Client) Revoke(ctx context.Context, r access.Revocation) (res api.Access, err error) {
-	return res, leading(c.doAt(ctx, http.MethodPost, api.OwnPrefix+"/access/revoke", r, &res))
+	return res, c.doAt(ctx, http.MethodPost, api.OwnPrefix+"/access/revoke", r, &res)
 }
 
 // SetAccessMode determines what happens to requests that no grant allows.
 func (c *Client) SetAccessMode(ctx context.Context, q api.AccessMode) (res api.Access, err error) {
-	return res, leading(c.doAt(ctx, http.MethodPost, api.OwnPrefix+"/access/mode", q, &res))
+	return res, c.doAt(ctx, http.MethodPost, api.OwnPrefix+"/access/mode", q, &res)
 }
 
 // RevokeKey revokes the public key of a certificate, or undoes that.
 func (c *Client) RevokeKey(ctx context.Context, q api.KeyRevocation) (res api.Access, err error) {
-	return res, leading(c.doAt(ctx, http.MethodPost, api.OwnPrefix+"/access/revoke-key", q, &res))
+	return res, c.doAt(ctx, http.MethodPost, api.OwnPrefix+"/access/revoke-key", q, &res)
 }
 
 // Checklist compares the cluster with the security checklist for production.
 func (c *Client) Checklist(ctx context.Context) (res api.Checklist, err error) {
-	return res, leading(c.own(ctx, "/health/security", &res))
+	return res, c.own(ctx, "/health/security", &res)
 }
 
 // AuditTrail reads records of one scheduler.

@@ -15,7 +15,7 @@ func (c *Client) ReportBackup(ctx context.Context, r api.BackupReport) error {
 // ForgetBackup removes the record of a destination, and its barriers.
 func (c *Client) ForgetBackup(ctx context.Context, destination string) error {
 	body := api.ForgetBackup{Destination: destination}
-	return leading(c.doAt(ctx, http.MethodPost, api.OwnPrefix+"/backups/forget", body, new(string)))
+	return c.doAt(ctx, http.MethodPost, api.OwnPrefix+"/backups/forget", body, new(string))
 }
 
 // RecordRestore records that a restore has finished. Repeating it does no harm.

@@ -8,5 +8,5 @@ import (
 
 // Contention returns the keys at which transactions have lost the most time lately.
 func (c *Client) Contention(ctx context.Context) (res api.Contention, err error) {
-	return res, leading(c.own(ctx, "/contention", &res))
+	return res, c.own(ctx, "/contention", &res)
 }

@@ -11,7 +11,7 @@ import (
 
 // ClusterHealth returns the state of the whole cluster.
 func (c *Client) ClusterHealth(ctx context.Context) (res api.Health, err error) {
-	return res, leading(c.own(ctx, "/health", &res))
+	return res, c.own(ctx, "/health", &res)
 }
 
 // ExplainRegion explains a region.

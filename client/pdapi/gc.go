@@ -16,18 +16,18 @@ func (c *Client) SafePoints(ctx context.Context) (res api.SafePoints, err error)
 
 // Collection returns the current or latest gc.
 func (c *Client) Collection(ctx context.Context) (res api.GCRun, err error) {
-	return res, leading(c.own(ctx, "/gc", &res))
+	return res, c.own(ctx, "/gc", &res)
 }
 
 // Collect starts a gc that keeps the snapshots of this period before now. If one is running, Collect returns
 // that one.
 func (c *Client) Collect(ctx context.Context, keep time.Duration) (res api.GCRun, err error) {
-	return res, leading(c.doAt(ctx, http.MethodPost, api.OwnPrefix+"/gc/run", api.GCRequest{Keep: keep.String()}, &res))
+	return res, c.doAt(ctx, http.MethodPost, api.OwnPrefix+"/gc/run", api.GCRequest{Keep: keep.String()}, &res)
 }
 
 // ResumeCollecting makes the scheduler run gc again, after a client ran it.
 func (c *Client) ResumeCollecting(ctx context.Context) (res api.GCRun, err error) {
-	return res, leading(c.doAt(ctx, http.MethodPost, api.OwnPrefix+"/gc/resume", nil, &res))
+	return res, c.doAt(ctx, http.MethodPost, api.OwnPrefix+"/gc/resume", nil, &res)
 }
 
 // DropBarrier removes the barrier of a service.

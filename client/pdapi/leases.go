@@ -15,7 +15,7 @@ func (c *Client) UseLeases(ctx context.Context, keyspace string) (use api.LeaseU
 		path += "/" + url.PathEscape(keyspace)
 	}
 	err = c.doAt(ctx, http.MethodPost, path, nil, &use)
-	return use, leading(err)
+	return use, err
 }
 
 // SuspendLeases stops renewals and expiry for as long as the barrier of a restore is set.

@@ -22,7 +22,7 @@ const leaderPoll = 100 * time.Millisecond
 // Members returns the group.
 func (c *Client) Members(ctx context.Context) (res api.Members, err error) {
 	err = c.get(ctx, "/members", &res)
-	for _, m := range res.Members { // followers, and schedulers of earlier releases, list them in no header
+	for _, m := range res.Members { // followers list them in no header
 		c.addresses.Learn(res.Header.ClusterID, m.ClientURLs, false)
 	}
 	return res, err

@@ -196,7 +196,7 @@ func (c *Client) ask(ctx context.Context, method, address string, text []byte, i
 		return err
 	}
 	defer func() { _ = res.Body.Close() }()                                    // only reads
-	cluster, _ := strconv.ParseUint(res.Header.Get(api.ClusterHeader), 10, 64) // an earlier release sends none
+	cluster, _ := strconv.ParseUint(res.Header.Get(api.ClusterHeader), 10, 64) // 0 without the header
 	if res.StatusCode == http.StatusMisdirectedRequest {
 		return &OtherClusterError{Own: pinned, Other: cluster}
 	}

@@ -2,7 +2,7 @@
 //
 // TiKV's protocol has only a text for a final error, and programs search for these texts, so they never
 // change. A store therefore sends the code beside the response, in a field of the stream's frame that TiKV's
-// clients skip (Field). OfText is for stores of earlier releases, and for single calls, which have no frame.
+// clients skip (Field). OfText is for single calls, which have no frame.
 package errcode
 
 import (

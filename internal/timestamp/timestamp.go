@@ -19,6 +19,9 @@ func Logical(ts uint64) int64 { return int64(ts & (1<<LogicalBits - 1)) }
 // Time returns the time at which a timestamp was issued, by the scheduler's clock.
 func Time(ts uint64) time.Time { return time.UnixMilli(Physical(ts)) }
 
+// At returns the first timestamp of a time.
+func At(t time.Time) uint64 { return Compose(t.UnixMilli(), 0) }
+
 // Span returns the difference of two timestamps that are a duration apart; 0 for a negative duration.
 func Span(d time.Duration) uint64 { return Compose(max(d.Milliseconds(), 0), 0) }
 

@@ -24,12 +24,12 @@ import (
 // Machine has what one start of a store knows about the cluster's kind of data. It is not safe for concurrent
 // use.
 type Machine struct {
-	// answer is the scheduler's latest answer; nil from a scheduler of a release without kinds.
+	// answer is the scheduler's latest answer; nil before the first one.
 	answer *registration.Cluster
-	// emptying is the last Cluster.Emptying. An answer of such an earlier scheduler does not reset it.
+	// emptying is the last Cluster.Emptying.
 	emptying uint64
-	// held is the cluster's kind, once it is known. It is also on the store's disk, because an earlier scheduler
-	// may lead again during an upgrade. claimed is the kind that the store's next registration claims.
+	// held is the cluster's kind, once it is known. It is also on the store's disk. claimed is the kind that the
+	// store's next registration claims.
 	held, claimed registration.Data
 	// serving is set once the store may have accepted requests.
 	serving bool
@@ -73,11 +73,9 @@ func (m *Machine) Describe(self *registration.Store) {
 	self.Emptied, self.Full, self.FullIn = m.emptied, m.full, m.fullIn
 }
 
-// Hear receives an answer of the scheduler; nil from a release without kinds.
+// Hear receives an answer of the scheduler.
 func (m *Machine) Hear(c *registration.Cluster) (e Effects) {
-	if m.answer = c; c == nil {
-		return e
-	}
+	m.answer = c
 	e.Forget, m.emptying = m.emptying != c.Emptying, c.Emptying
 	switch {
 	case c.Data == registration.KeyspaceData:
@@ -128,7 +126,7 @@ func (m *Machine) Claimed(kind registration.Data) (held registration.Data, err e
 		return "", errReserving
 	}
 	if held = m.held; held == "" {
-		held = registration.RawData // as in all clusters whose scheduler is of a release without kinds
+		held = registration.RawData // until the cluster has a kind
 	}
 	if !held.Serves(kind) {
 		return held, &OtherDataError{Wanted: kind, Holds: held}

@@ -50,7 +50,6 @@ func TestNothingIsServedBetweenTwoKinds(t *testing.T) {
 	require.Equal(t, Effects{Forget: true}, m.Hear(&registration.Cluster{Data: txn, Emptying: 7}))
 	_, err := m.Claimed(raw)
 	require.ErrorIs(t, err, errEmptying)
-	m.Hear(nil)
 	_, _, err = m.Serves(txn, false)
 	require.ErrorIs(t, err, errEmptying)
 	m.Hear(&registration.Cluster{Data: txn})

@@ -42,8 +42,6 @@ func TestGrantsSurviveARestart(t *testing.T) {
 	check(n)
 	n = start()
 	check(n)
-	n.hear(nil) // the answer of an earlier release
-	check(n)
 
 	n.hear(&registration.Cluster{Data: registration.KeyspaceData})
 	require.Nil(t, n.grants.rules.Load(), "the last grant was revoked")

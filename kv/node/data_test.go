@@ -13,9 +13,7 @@ import (
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
-// A scheduler of an earlier release does not name the kind of data. A store that starts under it knows the
-// kind from its own disk. Without that it has raw data, as in that release.
-func TestTheKindOfDataUnderAnEarlierScheduler(t *testing.T) {
+func TestAStoreRecordsTheKindOfData(t *testing.T) {
 	disk := memdb.New()
 	start := func(answer *registration.Cluster) *Node {
 		n := &Node{cfg: config.Default(), engines: engines{raftLog: logstore.New(disk)}}
@@ -31,12 +29,7 @@ func TestTheKindOfDataUnderAnEarlierScheduler(t *testing.T) {
 		require.NotEmpty(t, held)
 		return err == nil
 	}
-	require.True(t, serves(start(nil), registration.RawData))
-	require.False(t, serves(start(nil), registration.TxnData))
-
 	start(&registration.Cluster{Data: registration.TxnData})
-	require.True(t, serves(start(nil), registration.TxnData))
-	require.False(t, serves(start(nil), registration.RawData))
 
 	// A new scheduler does not know the cluster's kind of data, so the kind that the store has recorded is
 	// valid.

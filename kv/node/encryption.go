@@ -126,7 +126,7 @@ func (e *engines) beginEncryption() (reopened bool, err error) {
 	if keys := e.atRest.keys; keys == nil || keys.Saved() {
 		return false, nil
 	}
-	if err := e.directory().RaiseLevel(feature.Bundles.Level); err != nil {
+	if err := e.directory().RaiseLevel(feature.Oldest); err != nil {
 		return false, err
 	}
 	e.close()

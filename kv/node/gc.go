@@ -18,7 +18,7 @@ import (
 )
 
 // txnSafePoint is the timestamp below which this store rejects transactions. It is also on the store's own
-// disk, because a scheduler of an earlier release, which may lead again during an upgrade, does not name it.
+// disk, because schedulers that continue with old data may name a lower one.
 type txnSafePoint struct {
 	mu sync.Mutex // held while it is raised
 	atomic.Uint64

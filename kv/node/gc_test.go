@@ -15,21 +15,20 @@ import (
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
-// A scheduler of an earlier release does not name the txn safe point. A store that starts under it rejects
+// A scheduler with old data may name a lower txn safe point. A store that starts under it rejects
 // the same transactions as before, because the versions that they would read may be deleted.
-func TestTheSafePointUnderAnEarlierScheduler(t *testing.T) {
+func TestTheSafePointNeverFalls(t *testing.T) {
 	disk := memdb.New()
 	n := &Node{engines: engines{raftLog: logstore.New(disk)}}
 	require.NoError(t, n.begin())
 	require.Zero(t, n.safePoint.Load())
 	n.hear(&registration.Cluster{TxnSafePoint: 70})
 	n.hear(&registration.Cluster{TxnSafePoint: 60})
-	n.hear(nil)
 	require.Equal(t, uint64(70), n.safePoint.Load())
 
 	n = &Node{engines: engines{raftLog: logstore.New(disk)}}
 	require.NoError(t, n.begin())
-	n.hear(nil)
+	n.hear(&registration.Cluster{TxnSafePoint: 60})
 	require.Equal(t, uint64(70), n.safePoint.Load())
 }
 

@@ -24,7 +24,7 @@ import (
 
 // fromScheduler is what the scheduler has told the store.
 type fromScheduler struct {
-	cluster    atomic.Pointer[registration.Cluster] // the latest answer; nil from an earlier release
+	cluster    atomic.Pointer[registration.Cluster] // the latest answer; nil before the registration
 	answeredAt atomic.Int64                         // the time of that answer, as a machine.Instant
 	clock      request.SchedulerClock
 	calendar   schedulerCalendar
@@ -68,26 +68,20 @@ func (n *Node) describe() registration.Store {
 	return self
 }
 
-// hear handles the scheduler's answers to the registration and to each heartbeat of the store; c is nil from
-// a scheduler of an earlier release. The store's own goroutine sends the heartbeats, so n.store is set when
-// their answers arrive. The registration happens earlier.
+// hear handles the scheduler's answers to the registration and to each heartbeat of the store. The store's
+// own goroutine sends the heartbeats, so n.store is set when their answers arrive. The registration happens
+// earlier.
 func (n *Node) hear(c *registration.Cluster) {
-	if c != nil {
-		n.saved.hear(c)
-		n.hearSafePoint(c.TxnSafePoint) // before the gc worker learns that it may delete versions
-		n.scheduler.clock.Hear(c.Timestamp, monotonic())
-		n.scheduler.calendar.hear(c.Timestamp, monotonic())
-		n.scheduler.answeredAt.Store(int64(monotonic()))
-		n.keyspaces.restrictions.Hear(c)
-		n.hearAccess(c)
-	}
+	n.saved.hear(c)
+	n.hearSafePoint(c.TxnSafePoint) // before the gc worker learns that it may delete versions
+	n.scheduler.clock.Hear(c.Timestamp, monotonic())
+	n.scheduler.calendar.hear(c.Timestamp, monotonic())
+	n.scheduler.answeredAt.Store(int64(monotonic()))
+	n.keyspaces.restrictions.Hear(c)
+	n.hearAccess(c)
 	n.stepKind(func(m *datakind.Machine) datakind.Effects { return m.Hear(c) })
 	n.scheduler.cluster.Store(c)
-	switch {
-	case n.store == nil:
-	case c == nil:
-		n.store.ClusterLevel(registration.Cluster{})
-	default:
+	if n.store != nil {
 		n.store.ClusterLevel(*c)
 	}
 }
@@ -96,7 +90,7 @@ func (n *Node) hear(c *registration.Cluster) {
 func (n *Node) register(ctx context.Context, self *metapb.Store) error {
 	port := server.PortLimits(n.cfg.Server.MaxConnections, rpc.MaxMessage)
 	err := n.identity.register(ctx, func() error { return n.cp.PutStore(ctx, self) }, n.listener, port)
-	if err != nil || n.scheduler.cluster.Load() == nil { // a scheduler of an earlier release does not read the number
+	if err != nil {
 		return err
 	}
 	return n.identity.starts.Accepted()

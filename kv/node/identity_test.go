@@ -33,25 +33,15 @@ func (a accepting) PutStore(context.Context, *metapb.Store) error {
 	return nil
 }
 
-// A scheduler of an earlier release may lead for any time during an upgrade. It does not record the numbers
-// of starts, so the directory must keep the number that the later scheduler knows. Otherwise that scheduler
-// could not distinguish the directory from an older copy.
-func TestStartsUnderAnEarlierScheduler(t *testing.T) {
+// A directory keeps the number of a start only until the scheduler has accepted a later one.
+func TestAcceptedStartsAreForgotten(t *testing.T) {
 	n := &Node{cfg: config.Default(), engines: engines{raftLog: logstore.New(memdb.New())}}
-	start := func(answer *registration.Cluster) uint64 {
-		n.cp = accepting{n: n, answer: answer}
+	n.cp = accepting{n: n, answer: new(registration.Cluster)}
+	for range 50 {
 		require.NoError(t, n.begin())
 		require.NoError(t, n.register(t.Context(), &metapb.Store{Id: 1}))
-		return n.identity.starts.Number()
 	}
-	known := start(new(registration.Cluster))
-	for range 50 {
-		start(nil)
-	}
-	require.Contains(t, n.describe().Starts, known)
-	start(new(registration.Cluster))
-	start(new(registration.Cluster))
-	require.Less(t, len(n.describe().Starts), 20, "the later scheduler knows the new numbers")
+	require.Less(t, len(n.describe().Starts), 20)
 }
 
 // twoSilent rejects a store until it reports that neither holder can be reached.

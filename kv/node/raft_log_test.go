@@ -76,7 +76,7 @@ func TestRaftLogMovesAfterTheRegistration(t *testing.T) {
 	require.True(t, inSegments(after))
 	needed, err := after.engines.directory().Level()
 	require.NoError(t, err)
-	require.Equal(t, feature.Bundles.Level, needed)
+	require.Equal(t, feature.Oldest, needed)
 	require.NoError(t, after.identity.starts.RaiseProgress())
 	after.engines.close()
 

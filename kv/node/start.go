@@ -95,9 +95,7 @@ func Start(ctx context.Context, cfg *config.Config, cp ControlPlane, logger *zap
 	if err := n.assemble(disk, cp, reg); err != nil {
 		return nil, err
 	}
-	if told := n.scheduler.cluster.Load(); told != nil {
-		n.store.ClusterLevel(*told)
-	}
+	n.store.ClusterLevel(*n.scheduler.cluster.Load())
 	pins, err := files.Pin(n.engines.pinned()...)
 	if err != nil {
 		return nil, err

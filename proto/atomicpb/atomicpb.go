@@ -2,7 +2,7 @@
 // transaction has read, and commits it within one region. Package kv/txn executes it.
 //
 // kvproto has no such message. The command travels as the Data of a RawCoprocessorRequest, which has a place
-// in a BatchCommands stream, and which stores of earlier releases refuse without closing the stream.
+// in a BatchCommands stream.
 package atomicpb
 
 import (
@@ -19,7 +19,7 @@ import (
 const Name = "shoal.atomic"
 
 // The options of a request, as bits of TxnSource in its Context. That field has no other meaning in these
-// requests, and stores of earlier releases ignore it.
+// requests, and a store ignores the bits that it does not know.
 const (
 	// WithVersions makes a scan return the commit timestamps of its pairs.
 	WithVersions = 1 << 62
@@ -30,7 +30,7 @@ const (
 	OnlyVersion = 1 << 60
 	// WithBound makes a prewrite return a bound in MinCommitTs: a timestamp above the versions of all readers
 	// that have missed its locks, and at most one above an issued timestamp. The locks are ordinary ones. A
-	// store returns no bound if it would have to ask the scheduler, or before the cluster has feature.Bounds.
+	// store returns no bound if it would have to ask the scheduler.
 	WithBound = 1 << 59
 	// OfSweep marks the requests of a sweep of package gc. A store ends an expired asynchronous commit with
 	// such a sweep before it answers other callers (kv/server/async_locks.go). The sweep must see the lock.
@@ -39,12 +39,12 @@ const (
 	InPages = 1 << 57
 	// Present makes a get or a scan at version 0 read the present without a timestamp (kv/request/present.go).
 	// The store confirms that: a page has the flag ShowsPresent, and a get has a CommitTs, which is Absent if
-	// there is no value. A store of an earlier release finds nothing at version 0, and confirms nothing.
+	// there is no value.
 	Present = 1 << 56
 	// LastChanges makes a batch get return a pair for each key, also for an absent one. Its CommitTs is that of
 	// the key's newest put or delete, and it has no value. For a key without such a record, the value is
-	// Unrecorded, and CommitTs is the latest time at which the key may have been deleted, or 0. A store of an
-	// earlier release returns no pair for an absent key.
+	// Unrecorded, and CommitTs is the latest time at which the key may have been deleted, or 0. A store of
+	// release 0.7.0 returns no pair for an absent key.
 	LastChanges = 1 << 55
 	// Permanent makes a prewrite or an atomic command mark its values as permanent (keys.Write.Permanent).
 	Permanent = 1 << 54
@@ -78,8 +78,7 @@ type Op uint8
 const (
 	Put Op = iota
 	Delete
-	// Add, Max and Min combine By with the newest value, as Compute does. A store of release 0.6.0 refuses Max
-	// and Min as invalid.
+	// Add, Max and Min combine By with the newest value, as Compute does.
 	Add
 	Max
 	Min

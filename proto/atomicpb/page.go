@@ -42,7 +42,7 @@ const (
 	flagsAt, lastAt, pageHeaderLen = 1, 5, 9
 )
 
-// IsPage reports whether an encoded ScanResponse is a page. Errors and the answers of earlier releases are
+// IsPage reports whether an encoded ScanResponse is a page. Errors are
 // not.
 func IsPage(body []byte) bool { return len(body) >= pageHeaderLen && body[0] == tagHeader }
 

@@ -4,7 +4,7 @@ package atomicpb
 const withRecordLimit = 1 << 32
 
 // WithRecordLimit returns the TxnSource with which MvccGetByKey reads only the newest n commit records of its
-// key. 0 means all. A store of an earlier release ignores the limit.
+// key. 0 means all.
 func WithRecordLimit(n uint32) uint64 { return withRecordLimit | uint64(n) }
 
 // RecordLimit returns the argument of WithRecordLimit, or 0 for any other TxnSource.

@@ -28,22 +28,3 @@ func Releases() []Release {
 		{Version, "", Latest},
 	}
 }
-
-// unnamed is the number of releases, from the oldest on, whose processes do not report their own names: their
-// stores report none, and their schedulers all report the name of the first.
-const unnamed = 3
-
-// ReleaseOf returns the release of a process, from the name and the level that it reports. It returns an
-// empty string for a build that lies between two releases and reports no name.
-func ReleaseOf(reported string, level uint32) string {
-	all := Releases()
-	if reported != "" && reported != all[0].Name {
-		return reported
-	}
-	for _, r := range all[:unnamed] {
-		if r.Level == level {
-			return r.Name
-		}
-	}
-	return ""
-}

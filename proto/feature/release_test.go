@@ -16,23 +16,5 @@ func TestReleasesAreInOrder(t *testing.T) {
 		require.LessOrEqual(t, r.Level, next.Level, r.Name)
 	}
 	require.Equal(t, Release{Name: Version, Level: Latest}, all[len(all)-1])
-}
-
-func TestReleaseOf(t *testing.T) {
-	for _, c := range []struct {
-		reported string
-		level    uint32
-		want     string
-	}{
-		{"", 0, "0.1.0"},
-		{"", 3, "0.2.0"},
-		{"", 6, "0.3.0"},
-		{"0.1.0", 0, "0.1.0"},
-		{"0.1.0", 6, "0.3.0"},
-		{"", 5, ""},
-		{"0.4.0", 6, "0.4.0"},
-		{"7.0.0", 99, "7.0.0"},
-	} {
-		require.Equal(t, c.want, ReleaseOf(c.reported, c.level), "%+v", c)
-	}
+	require.Equal(t, Oldest, all[len(all)-2].Level, "the previous release has a rolling upgrade")
 }

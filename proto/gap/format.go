@@ -94,12 +94,11 @@ func DecodeStamp(b []byte) (index, ts uint64, ok bool) {
 }
 
 // OfDeletion is the value of the Delete by which gc removes the record of a deletion. A replica then records
-// a Collected gap. A store of an earlier release ignores the value.
+// a Collected gap. A store of release 0.7.0 ignores the value.
 const OfDeletion = "d"
 
 // Metadata is the key by which a client of feeds requests gaps and signs of life. A store that sends them
-// repeats it in the header of the stream. It is not among the features, because a store of an earlier release
-// would refuse the stream.
+// repeats it in the header of the stream.
 const Metadata = "shoal-gaps"
 
 // Row returns a gap as a row of a feed. The row has no type, and a commit timestamp that no reader reaches.

@@ -30,8 +30,7 @@ type Activity struct {
 	Slow []SlowRequest `json:"slow,omitempty"`
 	// Contended are the keys at which transactions have lost the most time since the previous heartbeat.
 	Contended []ContendedKey `json:"contended,omitempty"`
-	// Traffic is nil from releases before 0.5.0.
-	Traffic *Traffic `json:"traffic,omitempty"`
+	Traffic   *Traffic       `json:"traffic,omitempty"`
 }
 
 // Traffic is what a store's regions have served since the previous heartbeat.

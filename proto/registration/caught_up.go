@@ -10,8 +10,6 @@ const (
 	CaughtUpService = "shoal.CaughtUp"
 	// MissingTrailer is the trailer of that health check which describes what the store still waits for.
 	MissingTrailer = "shoal-missing-bin"
-	// CaughtUpLevel is the first feature level whose stores report Store.CatchingUp.
-	CaughtUpLevel = 8
 )
 
 // CatchUp is the scheduler's judgement of a store that is catching up.

@@ -106,6 +106,6 @@ func (w Work) LeaderTime() float64 { return w.ReadTime() + LeaderWrites*w.WriteT
 type Condition struct {
 	// Stuck is true while the store's own probe hangs on the path of requests.
 	Stuck bool `json:"stuck,omitempty"`
-	// Load is zero until the store serves, and from earlier releases.
+	// Load is zero until the store serves.
 	Load Load `json:"load,omitzero"`
 }

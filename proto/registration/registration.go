@@ -2,8 +2,7 @@
 // to kvproto's messages. A store describes itself when it registers and with each heartbeat. The answers
 // describe the cluster, for instance which features it may use.
 //
-// Both are sent as gRPC metadata. A peer of an earlier release sends none and ignores what it receives; its
-// description is the zero Store.
+// Both are sent as gRPC metadata.
 package registration
 
 import (
@@ -41,7 +40,7 @@ type Store struct {
 	Progress uint64 `json:"progress,omitempty"`
 	// Level is the newest feature level that the store's build knows; see proto/feature.
 	Level uint32 `json:"level,omitempty"`
-	// Release is the name of the build's release. Early releases send none: see feature.ReleaseOf.
+	// Release is the name of the build's release. It is empty in the records of releases before 0.4.0.
 	Release string `json:"release,omitempty"`
 	// CertificateEnds is when the store's certificate expires, in seconds since 1970; 0 unless that is near.
 	CertificateEnds int64 `json:"certificate_ends,omitempty"`
@@ -50,8 +49,7 @@ type Store struct {
 	// LacksMemory is true if the store has been at its memory limit for seconds, and rejects requests.
 	LacksMemory bool `json:"lacks_memory,omitempty"`
 	Condition
-	// RegionMaxSize and RegionMaxKeys are the limits above which the store splits a region; 0 from earlier
-	// releases.
+	// RegionMaxSize and RegionMaxKeys are the limits above which the store splits a region.
 	RegionMaxSize uint64 `json:"region_max_size,omitempty"`
 	RegionMaxKeys uint64 `json:"region_max_keys,omitempty"`
 	// Encryption describes the encryption of the store's files; nil if it has never encrypted any.
@@ -88,7 +86,7 @@ type Store struct {
 	Refusals []access.Refusal `json:"refusals,omitempty"`
 	// Grants is the fingerprint of the grants that the store follows.
 	Grants string `json:"grants,omitempty"`
-	// Safeguards is nil from a store of an earlier release.
+	// Safeguards is nil until the store has reported in this term.
 	Safeguards *Safeguards `json:"safeguards,omitempty"`
 	// Archived are the keyspaces that are being deleted, and whose requests the store rejects. Purged are those
 	// of which it has no keys either. A keyspace is in only one of the lists.
@@ -96,7 +94,7 @@ type Store struct {
 	Purged   []uint32 `json:"purged,omitempty"`
 	// CannotErase is true if the store's engine cannot remove the data of deleted keyspaces from its files.
 	CannotErase bool `json:"cannot_erase,omitempty"`
-	// Activity is nil until the store serves, and from earlier releases.
+	// Activity is nil until the store serves.
 	Activity *Activity `json:"activity,omitempty"`
 	// CatchingUp is true from the store's start until it has caught up (caught_up.go).
 	CatchingUp bool `json:"catching_up,omitempty"`
@@ -156,8 +154,7 @@ type Cluster struct {
 	DeletedKeyspaces KeyspaceIDs `json:"deleted_keyspaces,omitempty"`
 	// Access has the grants of certificates and the revoked keys, if there are any.
 	Access *access.Table `json:"access,omitempty"`
-	// Collector is the process that runs gc: SchedulerCollects, or the address of a client. A scheduler of an
-	// earlier release sends none.
+	// Collector is the process that runs gc: SchedulerCollects, or the address of a client.
 	Collector string `json:"collector,omitempty"`
 	// CatchUp is set only in the answers to the heartbeats of a store that is catching up.
 	CatchUp *CatchUp `json:"catch_up,omitempty"`
@@ -219,8 +216,7 @@ func (s Store) Header() string {
 	return Encode(s)
 }
 
-// Decode parses the values of a header. A peer of an earlier release sends none; Decode then returns a zero
-// T.
+// Decode parses the values of a header. Without a value, it returns a zero T.
 func Decode[T Store | Cluster | Holder | Seeker](values []string) (v T, err error) {
 	if len(values) == 0 {
 		return v, nil

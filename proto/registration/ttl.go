@@ -8,10 +8,9 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 )
 
-// Store.TTL is true if a store keeps raw values with their expiry. Stores and schedulers of the first release
-// do not know this field. They use a label of metapb.Store, and must still find it. Because administrators
-// change labels, the label exists only in messages: the scheduler removes it when it receives a store, and
-// adds it when another process reads the store.
+// Store.TTL is true if a store keeps raw values with their expiry. Other stores, tools and the first
+// release's data have this mode as a label of metapb.Store. Because administrators change labels, the
+// scheduler removes that label when it receives a store, and adds it when another process reads the store.
 
 // TTLLabel is the key of this label, and ttlValue its only value.
 const (
@@ -39,7 +38,7 @@ func isTTL(l *metapb.StoreLabel) bool { return l.Key == TTLLabel }
 
 // OperatorsLabels returns the labels that an administrator sets on a store, without TTLLabel, which only the
 // store itself sets. It returns an error if the administrator changes that label. The current value is
-// accepted, because programs write back the labels that the first release showed them.
+// accepted, because programs write back the labels that they have read.
 func OperatorsLabels(labels map[string]string, ttl bool) (map[string]string, error) {
 	value, told := labels[TTLLabel]
 	if !told {

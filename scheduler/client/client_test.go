@@ -19,6 +19,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/shoal-kv/shoal/internal/timestamp"
+	"github.com/shoal-kv/shoal/proto/feature"
+	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/client"
 	"github.com/shoal-kv/shoal/scheduler/schedulertest"
 	"github.com/shoal-kv/shoal/scheduler/server"
@@ -39,6 +41,8 @@ func connect(t *testing.T, endpoints ...string) *client.Client {
 	c, err := client.New(ctx, endpoints, dial, zaptest.NewLogger(t, zaptest.Level(zap.ErrorLevel)))
 	require.NoError(t, err)
 	t.Cleanup(c.Close)
+	c.Describe(func() registration.Store { return registration.Store{Level: feature.Latest} },
+		func(*registration.Cluster) {})
 	return c
 }
 

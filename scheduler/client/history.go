@@ -14,7 +14,6 @@ import (
 
 // History describes how far back the versions of keys reach.
 type History struct {
-	// Origin is zero if the scheduler is of an earlier release.
 	api.Origin
 	// SafePoint is the oldest timestamp at which gc keeps the data readable.
 	SafePoint uint64

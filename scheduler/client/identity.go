@@ -7,6 +7,7 @@ import (
 	"github.com/pingcap/errors"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
@@ -18,9 +19,9 @@ type identity struct {
 }
 
 // Describe adds the result of self to every later PutStore, Bootstrap and StoreHeartbeat, and calls hear with
-// the scheduler's answer. The answer is nil from a scheduler of an earlier release, which ignores the
-// description. Call Describe once, before any of these calls. Both functions must be safe for concurrent use,
-// and must not block.
+// the scheduler's answer. These calls fail if the scheduler has not raised the cluster to feature.Oldest.
+// Call Describe once, before any of these calls. Both functions must be safe for concurrent use, and must not
+// block.
 func (c *Client) Describe(self func() registration.Store, hear func(*registration.Cluster)) {
 	c.identity.self, c.identity.hear = self, hear
 }
@@ -66,14 +67,13 @@ func (i *identity) received(answer metadata.MD, refusal error) error {
 	if i.hear == nil || refusal != nil {
 		return refusal
 	}
-	values := answer.Get(registration.ClusterHeader)
-	if len(values) == 0 {
-		i.hear(nil)
-		return nil
-	}
-	cluster, err := registration.Decode[registration.Cluster](values)
+	cluster, err := registration.Decode[registration.Cluster](answer.Get(registration.ClusterHeader))
 	if err != nil {
 		return errors.Annotate(err, "the scheduler's answer")
+	}
+	if cluster.Finished < feature.Oldest {
+		return errors.Errorf("the leading scheduler runs a release before 0.7.0, or the upgrade to 0.7.0 is not finished "+
+			"(feature level %d): %s", cluster.Finished, feature.UpgradeAdvice)
 	}
 	i.hear(&cluster)
 	return nil

@@ -6,6 +6,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/pdpb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/schedulertest"
 )
@@ -17,7 +18,7 @@ func TestAStoreThatDescribesItselfHearsOfTheCluster(t *testing.T) {
 	var asked, heard int
 	c.Describe(func() registration.Store {
 		asked++
-		return registration.Store{Starts: []uint64{7}}
+		return registration.Store{Level: feature.Latest, Starts: []uint64{7}}
 	}, func(c *registration.Cluster) {
 		require.Equal(t, registration.SchedulerCollects, c.Collector)
 		heard++

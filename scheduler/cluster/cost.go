@@ -38,7 +38,7 @@ func (c Cost) Leadership() int64 {
 func (c Cost) Hot() bool { return c.Replica()+c.Leadership() >= hotCost }
 
 // ServesHotRegion reports whether a region that the store leads was hot in the store's last window. It is
-// true for a store of an earlier release, which reports no windows.
+// true for a store that has reported no window yet.
 func (s *Store) ServesHotRegion() bool {
 	load := &s.Self.Load
 	if len(load.Busiest) == 0 {
@@ -72,7 +72,7 @@ func (c Cost) after(w registration.Work, seconds float64) Cost {
 	return next
 }
 
-// work returns the traffic of a report. For an earlier release, each key counts as a request.
+// work returns the traffic of a report. Without a count of reads, each key counts as a request.
 func (l Load) work() registration.Work {
 	return registration.Work{
 		Reads: cmp.Or(l.Reads, l.KeysRead), ReadKeys: l.KeysRead, ReadBytes: l.BytesRead,

@@ -7,7 +7,7 @@ type Load struct {
 	Size, Keys                uint64
 	BytesWritten, KeysWritten uint64
 	BytesRead, KeysRead       uint64
-	// Reads counts the gets and scans; 0 from earlier releases.
+	// Reads counts the gets and scans.
 	Reads uint64
 	// Seconds is the time span of the traffic; 0 if the report does not contain it.
 	Seconds uint64

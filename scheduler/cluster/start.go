@@ -23,8 +23,8 @@ import (
 //	          id. If the address cannot be reached, it has lost the id once the scheduler has not heard from it
 //	          for DisconnectedAfter.
 //
-// The same rules apply to an address that another store has registered. Stores of an earlier release report
-// no numbers, and the scheduler accepts them without these checks.
+// The same rules apply to an address that another store has registered. The records of the first release have
+// no numbers.
 
 // holder returns the registered store.
 func (s *Store) holder() registration.Holder {

@@ -9,7 +9,6 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
@@ -95,7 +94,7 @@ type Store struct {
 func (s *Store) ID() uint64 { return s.Meta.Id }
 
 // Release returns the name of the store's release, or an empty string if it is unknown.
-func (s *Store) Release() string { return feature.ReleaseOf(s.Self.Release, s.Self.Level) }
+func (s *Store) Release() string { return s.Self.Release }
 
 // Labels returns the store's labels; none for an unknown store.
 func (s *Store) Labels() []*metapb.StoreLabel {

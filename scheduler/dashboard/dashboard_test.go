@@ -104,7 +104,7 @@ func without(t *testing.T, got any, form any, fields ...string) object {
 	return rest
 }
 
-// The answers contain the forms of the HTTP API, and the fields that programs for earlier releases read.
+// The answers contain the forms of the HTTP API, and what the page shows beside them.
 func TestOverview(t *testing.T) {
 	f := newFake(60)
 	s := serve(t, func() dashboard.Source { return f })
@@ -119,19 +119,17 @@ func TestOverview(t *testing.T) {
 	stores := o["stores"].([]any)
 	require.Len(t, stores, 4)
 	require.Equal(t, object{
-		"id": 3.0, "address": "10.0.0.3:20160", "labels": "zone=z3", "state": "Up", "silent": 4000.0, "leaders": 20.0,
-		"regions": 60.0, "pending": 2.0,
+		"silent":   4000.0,
 		"capacity": float64(100 << 30), "available": float64(60 << 30), "used": float64(30 << 30),
 		"read": object{"bytes": float64(3 << 20), "keys": 700.0}, "write": object{"bytes": 0.0, "keys": 0.0},
 		"trouble": []any{"slow"},
 	}, without(t, stores[2], f.overview.Stores[2].Form, "store", "status"))
 	down := stores[3].(object)
-	require.Equal(t, "Down", down["state"])
+	require.Equal(t, "Down", down["store"].(object)["state_name"])
 	require.Equal(t, object{"bytes": 0.0, "keys": 0.0}, down["read"], "what it said an hour ago is not so any more")
 	require.Equal(t, object{
-		"region": 3.0, "desc": "balance-region", "brief": "mv peer: store [1] to [2]", "kind": "region", "status": "STARTED",
+		"desc": "balance-region", "brief": "mv peer: store [1] to [2]", "kind": "region", "status": "STARTED",
 		"steps": []any{"add learner", "promote"},
-		"step":  1.0, "from": 1.0, "to": 2.0, "began": float64(wall.UnixMilli() - 3000),
 	}, without(t, o["running"].([]any)[0], api.Operator{
 		RegionID: 3, Priority: "low", OperatorProgress: api.OperatorProgress{Current: 1}, CreatedAt: wall.Add(-3 * time.Second),
 	}, "region_id", "region_epoch", "priority", "current_step", "create_at"))
@@ -141,7 +139,6 @@ func TestOverview(t *testing.T) {
 		"region_id": 7.0, "held_by": object{"key": hex.EncodeToString([]byte("order/17")), "age_ms": 62000.0},
 	}, o["feeds"].([]any)[2])
 	require.Len(t, o["ended"], 50)
-	require.InDelta(t, float64(wall.UnixMilli()-50_000), o["ended"].([]any)[0].(object)["ended"], 0)
 }
 
 // The strip can show any number of regions, and its pieces together contain all of them.
@@ -237,13 +234,6 @@ func TestRegionAndEvents(t *testing.T) {
 	s := serve(t, func() dashboard.Source { return f })
 	r := shows[object](t, s.URL+dashboard.API+"region/3")
 	without(t, r, object{"region": view.Region(f.regions[2])}, "region")
-	require.Equal(t, hex.EncodeToString([]byte("k0000002")), r["start"])
-	require.InDelta(t, 3.0, r["leader"], 0)
-	require.Equal(t, []any{
-		object{"id": 301.0, "store": 1.0, "role": "Voter", "pending": true},
-		object{"id": 302.0, "store": 2.0, "role": "Voter", "down": 77.0},
-		object{"id": 303.0, "store": 3.0, "role": "Voter"},
-	}, r["peers"])
 	require.Equal(t, "balance-region", r["operator"].(object)["desc"])
 	require.Equal(t, "rule-checker: no store may take a replica", r["reason"])
 	require.InDelta(t, float64(wall.UnixMilli()-60_000), r["since"], 0)

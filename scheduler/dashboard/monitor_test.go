@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -47,7 +48,7 @@ func TestAMonitorSeesNoKey(t *testing.T) {
 		r.TLS.PeerCertificates = []*x509.Certificate{{Subject: pkix.Name{CommonName: caller}}}
 		h.ServeHTTP(w, r)
 		require.Equal(t, http.StatusOK, w.Code, path)
-		return w.Body.String()
+		return strings.ToLower(w.Body.String()) // the HTTP API writes hex in upper case
 	}
 	for path, key := range map[string]string{
 		"history": "k000", "strip": "k000", "region/3": "k000", "overview": "order/", "tables": "stock/",

@@ -29,8 +29,8 @@ type overviewJSON struct {
 	Stores  []storeJSON       `json:"stores"`
 	Leases  int               `json:"leases,omitempty"`
 	Feeds   []feedJSON        `json:"feeds"`
-	Running []operatorJSON    `json:"running"`
-	Ended   []operatorJSON    `json:"ended"`
+	Running []api.Operator    `json:"running"`
+	Ended   []api.Operator    `json:"ended"`
 }
 
 // healthJSON is the part of api.Health that the page shows.
@@ -47,7 +47,6 @@ type healthJSON struct {
 // storeJSON has the store and status of the HTTP API, and the numbers that the page shows beside them.
 type storeJSON struct {
 	api.Store
-	earlierStore
 	// Silent is the time since the store's last heartbeat in milliseconds; -1 if there was none.
 	Silent int64 `json:"silent"`
 	spaceJSON
@@ -61,11 +60,6 @@ type spaceJSON struct {
 	Capacity  uint64 `json:"capacity"`
 	Available uint64 `json:"available"`
 	Used      uint64 `json:"used"`
-}
-
-type operatorJSON struct {
-	api.Operator
-	earlierOperator
 }
 
 type eventsJSON struct {
@@ -89,10 +83,9 @@ type eventJSON struct {
 // regionJSON has the region of the HTTP API, and what the page shows beside it.
 type regionJSON struct {
 	Region api.Region `json:"region"`
-	earlierRegion
-	Term uint64 `json:"term"` // the leader's
+	Term   uint64     `json:"term"` // the leader's
 	loadJSON
-	Operator *operatorJSON `json:"operator,omitempty"`
+	Operator *api.Operator `json:"operator,omitempty"`
 	Reason   string        `json:"reason,omitempty"`
 	Since    int64         `json:"since,omitempty"` // time since which the reason applies
 }
@@ -124,7 +117,7 @@ func overviewOf(health api.Health, o Overview) overviewJSON {
 
 func storeOf(s Store, now time.Time) storeJSON {
 	shown := storeJSON{
-		Store: s.Form, earlierStore: earlierStoreOf(s.Form), Silent: -1,
+		Store: s.Form, Silent: -1,
 		spaceJSON: spaceJSON{s.Stats.Capacity, s.Stats.Available, s.Stats.UsedSize},
 	}
 	if s.Heard.IsZero() {
@@ -163,16 +156,12 @@ func trouble(s cluster.StoreStats) []string {
 	return list
 }
 
-func operatorsOf(at machine.Now, records []operator.Record) []operatorJSON {
-	list := make([]operatorJSON, len(records))
+func operatorsOf(at machine.Now, records []operator.Record) []api.Operator {
+	list := make([]api.Operator, len(records))
 	for i, rec := range records {
-		list[i] = operatorOf(at, rec)
+		list[i] = view.Operator(rec, at)
 	}
 	return list
-}
-
-func operatorOf(at machine.Now, rec operator.Record) operatorJSON {
-	return operatorJSON{view.Operator(rec, at), earlierOperatorOf(at, rec)}
 }
 
 func eventsOf(began time.Time, list []machine.Event) eventsJSON {
@@ -189,10 +178,10 @@ func eventsOf(began time.Time, list []machine.Event) eventsJSON {
 func regionOf(r Region) regionJSON {
 	at := machine.Now{Now: r.Now, Wall: r.Wall}
 	shown := regionJSON{
-		Region: view.Region(r.Region), earlierRegion: earlierRegionOf(r.Region), Term: r.Term, loadJSON: loadOf(r.Region),
+		Region: view.Region(r.Region), Term: r.Term, loadJSON: loadOf(r.Region),
 	}
 	if r.Operator != nil {
-		op := operatorOf(at, *r.Operator)
+		op := view.Operator(*r.Operator, at)
 		shown.Operator = &op
 	}
 	if r.Reason != nil {

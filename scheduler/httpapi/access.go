@@ -93,7 +93,7 @@ func (a *API) httpAccessMode(t *term, r *http.Request, q api.AccessMode) (any, e
 		}
 		group.Others = append(group.Others, name)
 		var kinds []string
-		if status := a.askStatus(r.Context(), m.ClientURLs); status == nil {
+		if status := a.AskStatus(r.Context(), m.ClientURLs); status == nil {
 			return nil, &apiError{http.StatusConflict, "scheduler " + m.Name + " does not answer"}
 		} else if status.Safeguards != nil {
 			kinds = status.Safeguards.NameKinds

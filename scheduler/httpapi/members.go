@@ -195,15 +195,15 @@ func (a *API) askOthers(ctx context.Context, self meta.MemberInfo, members []met
 	var asking sync.WaitGroup
 	for i, m := range members {
 		if m.ID != self.ID {
-			asking.Go(func() { res[i] = a.askStatus(ctx, m.ClientURLs) })
+			asking.Go(func() { res[i] = a.AskStatus(ctx, m.ClientURLs) })
 		}
 	}
 	asking.Wait()
 	return res
 }
 
-// askStatus returns the status of a scheduler; nil if none of its URLs answers within a short time.
-func (a *API) askStatus(ctx context.Context, urls []string) *api.Status {
+// AskStatus returns the status of a scheduler; nil if none of its URLs answers within a short time.
+func (a *API) AskStatus(ctx context.Context, urls []string) *api.Status {
 	ctx, cancel := context.WithTimeout(ctx, pingBy)
 	defer cancel()
 	transport := a.cfg.Security.Transport()

@@ -109,7 +109,7 @@ func missingSchedulers(list []api.SchedulerBuild) (missing []string) {
 }
 
 // levelsOf asks the members of the group for the levels of their builds. The level is nil if a member does
-// not answer. A member of release 0.1.0 answers without a level, which means 0.
+// not answer.
 func (a *API) levelsOf(ctx context.Context, group Group) []api.SchedulerBuild {
 	members, own := group.Members(), feature.Latest
 	res := make([]api.SchedulerBuild, len(members))
@@ -120,7 +120,7 @@ func (a *API) levelsOf(ctx context.Context, group Group) []api.SchedulerBuild {
 		case m.ID == group.Self().ID:
 			res[i].Level, res[i].Release = &own, feature.Version
 		case status != nil:
-			res[i].Level, res[i].Release = &status.FeatureLevel, feature.ReleaseOf(status.Release, status.FeatureLevel)
+			res[i].Level, res[i].Release = &status.FeatureLevel, status.Release
 		}
 	}
 	return res

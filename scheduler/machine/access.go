@@ -9,7 +9,6 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/proto/access"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
@@ -48,8 +47,6 @@ func (t *Term) EnforcedRules() *access.Rules {
 func (t *Term) Grant(g access.Grant) (*Save, error) {
 	named := func(k api.Keyspace) bool { return k.Name == g.Keyspace && k.State != api.KeyspaceArchived }
 	switch {
-	case g.Right == access.Monitor && !feature.Safeguards.On(t.ClusterLevel()):
-		return nil, errors.New("the right monitor needs a finished upgrade to a release that knows it: see `shoal ctl upgrade`")
 	case g.Keyspace != "" && !slices.ContainsFunc(t.Keyspaces(), named):
 		return nil, errors.Errorf("keyspace does not exist: %q", g.Keyspace)
 	case g.Keyspace == "" && len(g.Prefix) > 0 && t.data != "" && t.data != registration.RawData:
@@ -165,8 +162,6 @@ func (t *Term) changeAccess(next access.Table, err error) (*Save, error) {
 	switch {
 	case !t.Bootstrapped():
 		return nil, ErrNotBootstrapped
-	case !feature.Access.On(t.ClusterLevel()):
-		return nil, errors.New("grants need a finished upgrade to a release that knows them: see `shoal ctl upgrade`")
 	case err != nil:
 		return nil, err
 	}

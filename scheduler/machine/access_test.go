@@ -40,10 +40,6 @@ func TestGrantsAreRefused(t *testing.T) {
 	m = d.load(t, now())
 	_, err = m.Grant(access.Grant{Certificate: "shop", Right: access.Write, Prefix: access.Prefix("a")})
 	require.ErrorContains(t, err, "only raw keys can be granted by prefix")
-
-	m.finished = feature.Access.Level - 1
-	_, err = m.Grant(access.Grant{Certificate: "shop", Right: access.Admin})
-	require.ErrorContains(t, err, "grants need a finished upgrade")
 }
 
 // Grants are only enforced if that locks out neither the administrator nor a member, and if no client has the

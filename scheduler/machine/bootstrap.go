@@ -23,13 +23,12 @@ func (t *Term) Bootstrap(store *metapb.Store, self registration.Store, region *m
 	if err := registration.CheckEngine(nil, store.Labels); err != nil {
 		return nil, err
 	}
+	if self.Level < feature.Oldest {
+		return nil, &OlderBuildError{StoreID: store.Id, Level: self.Level, Finished: feature.Oldest}
+	}
 	store, self = unmarked(store, self)
 	first := &metapb.Cluster{Id: t.clusterID, MaxPeerCount: uint32(t.settings.config.MaxReplicas)}
 	finished := min(feature.Latest, self.Level) // a new cluster has no earlier build that could come back
-	var data registration.Data
-	if finished < feature.Transactions.Level {
-		data = registration.RawData // such a build never claims a kind
-	}
 	return &Save{
 		Ops: []Op{
 			{clusterKey, mustMarshal(first)},
@@ -37,12 +36,12 @@ func (t *Term) Bootstrap(store *metapb.Store, self registration.Store, region *m
 			storeOp(store, self),
 			selfOp(store.Id, self),
 			finishedOp(finished),
-			dataOp(data),
+			dataOp(""),
 			{regionKey(region.Id), mustMarshal(region)},
 		},
 		IfAbsent: clusterKey,
 		take: func(now time.Time) {
-			t.finished, t.data = finished, data
+			t.finished, t.data = finished, ""
 			t.Cluster.SetCluster(first)
 			t.Cluster.PutStore(store, now)
 			t.Cluster.DescribeStore(store.Id, self)

@@ -6,7 +6,6 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/internal/userdata"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/schedule/placement"
 )
@@ -25,10 +24,6 @@ func (t *Term) claimData(kind registration.Data) ([]Op, error) {
 	case kind == "" || t.data != "":
 		return nil, nil
 	case kind == registration.RawData:
-	case kind == registration.KeyspaceData && !feature.Keyspaces.On(t.ClusterLevel()):
-		return nil, errors.New("keyspaces need a finished upgrade to a release that knows them: see `shoal ctl upgrade`")
-	case !feature.Transactions.On(t.ClusterLevel()):
-		return nil, errors.New("transactions need a finished upgrade to a release that knows them: see `shoal ctl upgrade`")
 	default:
 		for _, r := range t.Cluster.Scan(nil, nil, 0) {
 			if start := r.Meta.StartKey; len(start) > 0 && !encoded(start) {

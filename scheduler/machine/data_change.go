@@ -10,7 +10,6 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/internal/userdata"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
@@ -55,8 +54,6 @@ func (t *Term) ForgetData(at Now) (*Save, error) {
 		return nil, errors.New("a keyspace is being deleted: try again when `shoal ctl keyspace list` no longer shows it")
 	case t.data == "":
 		return nil, errors.New("the cluster holds no kind of data: its first write decides")
-	case !feature.Transactions.On(t.ClusterLevel()):
-		return nil, errors.New("a change of the kind of data needs a finished upgrade to a release that knows transactions: see `shoal ctl upgrade`")
 	}
 	number := uint64(at.Wall.UnixNano())
 	return &Save{

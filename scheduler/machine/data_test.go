@@ -12,13 +12,10 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/schedule/placement"
 )
 
-// The first claim permanently determines the kind of data. Clusters of earlier releases have raw data.
+// The first claim permanently determines the kind of data.
 func TestTheFirstClaimDecidesTheKindOfData(t *testing.T) {
-	_, m := bootstrapped(t)
-	require.Equal(t, registration.RawData, m.ClusterLevel().Data, "a store of an earlier build claims nothing")
-
 	d := durable{}
-	m = d.load(t, now())
+	m := d.load(t, now())
 	self := registration.Store{Level: feature.Latest}
 	s, err := m.Bootstrap(store(1), self, first(), now())
 	d.save(t, s, err)
@@ -38,20 +35,17 @@ func TestTheFirstClaimDecidesTheKindOfData(t *testing.T) {
 // transactions.
 func TestTransactionsWaitForTheCluster(t *testing.T) {
 	for _, c := range []struct {
-		level    uint32
 		boundary string
 		want     string
 	}{
-		{feature.Latest, "m", `region 2 begins at the raw key "m"`},
-		{feature.Latest, "mmmmmmmmm", `region 2 begins at the raw key`},
-		{feature.Latest, "mmmmmmmm\xffmm\x00\x00\x00\x00\x00\x00\xf9", ""},
-		{feature.Transactions.Level - 1, "", "finished upgrade"},
+		{"m", `region 2 begins at the raw key "m"`},
+		{"mmmmmmmmm", `region 2 begins at the raw key`},
+		{"mmmmmmmm\xffmm\x00\x00\x00\x00\x00\x00\xf9", ""},
 	} {
 		d := durable{}
 		m := d.load(t, now())
 		s, err := m.Bootstrap(store(1), registration.Store{Level: feature.Latest}, first(), now())
 		d.save(t, s, err)
-		m.finished = c.level
 		if c.boundary != "" {
 			epoch := &metapb.RegionEpoch{Version: 2, ConfVer: 1}
 			for _, part := range []*metapb.Region{

@@ -8,6 +8,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/schedule/operator"
@@ -38,7 +39,7 @@ func TestEventsTellTheLifeOfAStore(t *testing.T) {
 		}
 		m.Tick(later(after))
 	}
-	save, err := m.PutStore(store(9), registration.Store{}, now())
+	save, err := m.PutStore(store(9), latest(), now())
 	d.save(t, save, err)
 	pass(time.Second, 3)
 	pass(2*time.Second, 3, 9)
@@ -72,12 +73,13 @@ func TestEventsTellTheLifeOfAStore(t *testing.T) {
 
 func TestAnUpgradeIsAnEvent(t *testing.T) {
 	d, m := bootstrapped(t)
-	for _, release := range []string{"0.3.0", "0.4.0"} {
-		save, err := m.StoreHeartbeat(2, cluster.StoreStats{}, registration.Store{Level: 1, Release: release}, now())
+	for _, release := range []string{"0.7.0", "0.8.0"} {
+		self := registration.Store{Level: feature.Latest, Release: release}
+		save, err := m.StoreHeartbeat(2, cluster.StoreStats{}, self, now())
 		d.save(t, save, err)
 		m.Tick(now())
 	}
-	require.Contains(t, told(m), "store-upgraded store 2 region 0: runs release 0.4.0 instead of 0.3.0 [] x1")
+	require.Contains(t, told(m), "store-upgraded store 2 region 0: runs release 0.8.0 instead of 0.7.0 [] x1")
 }
 
 func TestAChangedSettingIsAnEvent(t *testing.T) {

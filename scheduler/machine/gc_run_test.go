@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/internal/timestamp"
+	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
@@ -29,7 +30,8 @@ func collecting(t *testing.T) (durable, *Term) {
 // hear makes every store reject reads below a timestamp.
 func hear(t *testing.T, m *Term, point uint64, at Now) {
 	for _, s := range m.Cluster.Stores() {
-		save, err := m.StoreHeartbeat(s.ID(), cluster.StoreStats{}, registration.Store{SafePoint: point}, at)
+		self := registration.Store{Level: feature.Latest, SafePoint: point}
+		save, err := m.StoreHeartbeat(s.ID(), cluster.StoreStats{}, self, at)
 		require.NoError(t, err)
 		require.Nil(t, save)
 	}

@@ -65,9 +65,8 @@ func (t *Term) checkReport(r *cluster.Region) error {
 }
 
 // StoreHeartbeat processes a store's state and its description of itself. It returns a Save if the
-// description is new, for instance because the store registered with a scheduler of an earlier release. An
-// error is the reason why the store may not report, for instance a *cluster.TombstoneError or
-// *cluster.ReplacedError.
+// description is new. An error is the reason why the store may not report, for instance a
+// *cluster.TombstoneError or *cluster.ReplacedError.
 func (t *Term) StoreHeartbeat(id uint64, stats cluster.StoreStats, self registration.Store, at Now) (*Save, error) {
 	if !t.Bootstrapped() {
 		return nil, ErrNotBootstrapped
@@ -78,6 +77,9 @@ func (t *Term) StoreHeartbeat(id uint64, stats cluster.StoreStats, self registra
 		return nil, errors.Errorf("store %d not found", id)
 	case store.Meta.State == metapb.StoreState_Tombstone:
 		return nil, &cluster.TombstoneError{Store: store.Meta}
+	}
+	if err := t.checkLevel(id, self); err != nil {
+		return nil, err
 	}
 	if err := store.CheckBoot(&self); err != nil {
 		return nil, err

@@ -10,7 +10,6 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/proto/access"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -37,8 +36,6 @@ const deletedKey = "raft/deleted_keyspaces"
 // inherit those that remained.
 func (t *Term) archiveKeyspace(s *api.Keyspace, at Now) (*Save, error) {
 	switch {
-	case !feature.Safeguards.On(t.ClusterLevel()):
-		return nil, errNoSafeguards
 	case s.State == api.KeyspaceEnabled:
 		return nil, errors.Errorf("keyspace %q is enabled: stop its programs with `shoal ctl keyspace disable %s` first",
 			s.Name, s.Name)

@@ -6,7 +6,6 @@ import (
 
 	"github.com/pingcap/errors"
 
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -26,14 +25,8 @@ const (
 	smallRegion  = 32 << 20
 )
 
-var errNoSafeguards = errors.NewNoStackError("limits and the deletion of keyspaces need a finished upgrade to a " +
-	"release that knows them: see `shoal ctl upgrade`")
-
 // LimitKeyspace changes limits of a keyspace. Unlike its state, those of the default keyspace can be changed.
 func (t *Term) LimitKeyspace(name string, change api.LimitKeyspace) (*Save, error) {
-	if !feature.Safeguards.On(t.ClusterLevel()) {
-		return nil, errNoSafeguards
-	}
 	var next api.Keyspace
 	if all := t.Keyspaces(); name == keyspace.DefaultName && len(all) > 0 {
 		next = all[0]

@@ -109,17 +109,6 @@ func TestTheDefaultKeyspaceCanHaveLimits(t *testing.T) {
 	require.ErrorContains(t, err, "cannot modify default keyspace")
 }
 
-func TestSafeguardsNeedAFinishedUpgrade(t *testing.T) {
-	d, m := unused(t)
-	create(t, d, m, "shop")
-	setState(t, d, m, "shop", api.KeyspaceDisabled)
-	m.finished = feature.Safeguards.Level - 1
-	_, err := m.LimitKeyspace("shop", api.LimitKeyspace{Space: new(uint64(1))})
-	require.ErrorIs(t, err, errNoSafeguards)
-	_, err = m.SetKeyspaceState("shop", api.KeyspaceArchived, now())
-	require.ErrorIs(t, err, errNoSafeguards)
-}
-
 func setState(t *testing.T, d durable, m *Term, name string, states ...api.KeyspaceState) {
 	for _, state := range states {
 		s, err := m.SetKeyspaceState(name, state, now())

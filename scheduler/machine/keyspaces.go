@@ -11,7 +11,6 @@ import (
 
 	"github.com/pingcap/errors"
 
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -138,7 +137,7 @@ func KeyspaceBoundaries(id uint32) (keys [][]byte) {
 // unused one already has the default keyspace: clients look for it when they start, before the write that
 // determines the cluster's kind of data.
 func (t *Term) Keyspaces() []api.Keyspace {
-	unused := t.data == "" && t.Bootstrapped() && feature.Keyspaces.On(t.ClusterLevel())
+	unused := t.data == "" && t.Bootstrapped()
 	if t.data != registration.KeyspaceData && !unused {
 		return nil
 	}

@@ -39,11 +39,6 @@ func TestWhichClustersHaveKeyspaces(t *testing.T) {
 		require.Len(t, m.Keyspaces(), want, "%q", kind)
 		require.Len(t, d.load(t, now()).Keyspaces(), want, "%q", kind)
 	}
-	_, m := unused(t)
-	m.finished = feature.Keyspaces.Level - 1
-	require.Empty(t, m.Keyspaces())
-	_, err := m.PutStore(store(1), registration.Store{Level: feature.Latest, Claims: registration.KeyspaceData}, now())
-	require.ErrorContains(t, err, "keyspaces need a finished upgrade")
 }
 
 // A client that runs gc knows only the locks of its own keyspace. Its requests never let stores delete

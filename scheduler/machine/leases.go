@@ -9,7 +9,6 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/internal/timestamp"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
@@ -150,9 +149,6 @@ func (t *Term) UseLeases(keyspace string, at Now) (api.LeaseUse, *Save, error) {
 	spaces := t.leaseSpaces()
 	k, exists := spaces[keyspace]
 	switch {
-	case t.finished < feature.Leases.Level:
-		return api.LeaseUse{}, nil, errors.New(
-			"leases, and a ttl for transactions, need a finished upgrade: `shoal ctl upgrade` shows what remains to be done")
 	case !exists:
 		return api.LeaseUse{}, nil, errors.Errorf("the cluster has no transactions in a keyspace %.100q", keyspace)
 	}
@@ -187,7 +183,7 @@ func (t *Term) SuspendLeases(q api.SuspendLeases, at Now) (*Save, error) {
 func (t *Term) planSweeps(now time.Time) {
 	before := t.leases.sweeps
 	t.leases.sweeps = nil
-	if len(t.leases.ByName) == 0 || !t.data.HasTransactions() || t.finished < feature.Leases.Level {
+	if len(t.leases.ByName) == 0 || !t.data.HasTransactions() {
 		return
 	}
 	t.leases.sweeps = make(map[api.LeaseMark]leaseSweep)

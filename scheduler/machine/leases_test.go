@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/internal/timestamp"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
@@ -55,12 +54,6 @@ func TestOnlyKeyspacesWithLeasesAreSwept(t *testing.T) {
 
 	d.write([]Op{leaseMarks{Lost: true}.op()})
 	require.Len(t, sweptAt(t, d, d.load(t, now()), now()), 2, "recovered schedulers look into all keyspaces")
-}
-
-func TestLeasesNeedAFinishedUpgrade(t *testing.T) {
-	_, m := begun(t, registration.Store{Level: feature.Leases.Level - 1})
-	_, _, err := m.UseLeases("", now())
-	require.ErrorContains(t, err, "need a finished upgrade")
 }
 
 func TestARestoreSuspendsTheLeasesOfItsKeyspace(t *testing.T) {

@@ -138,7 +138,7 @@ func (l *Loader) takeRegion(m *metapb.Region) {
 // Term returns the loaded term. It begins with a Save that raises the bounds of ids and timestamps above all
 // values that earlier leaders may have allocated. The term must not serve requests before this Save is Done.
 func (l *Loader) Term(at Now) (*Term, *Save) {
-	all := &Save{}
+	all := &Save{Ops: l.raiseLevel()}
 	if l.cfg.Forced {
 		if l.data == registration.KeyspaceData {
 			all.Ops = append(all.Ops, l.spaces.skipIDs())
@@ -161,7 +161,7 @@ func (l *Loader) Term(at Now) (*Term, *Save) {
 	t := &Term{
 		Timestamps: ts, Cluster: l.picture, clusterID: l.cfg.ClusterID,
 		ids: oracle.NewIDs(l.ids, idWindow), safe: l.safe, behind: newBehind(), resolved: make(map[uint64]uint64),
-		settings: l.settings, finished: l.finished, data: l.data, told: make(map[uint64]bool), drains: make(drains), now: at,
+		settings: l.settings, finished: l.finished, data: l.data, drains: make(drains), now: at,
 		gcConfig: l.cfg.GC, backups: l.backups, spaces: l.spaces, access: l.access,
 		emptying:  dataChange{number: l.emptying.number, since: at.Now},
 		reserving: dataChange{number: l.reserving.number, since: at.Now},
@@ -174,7 +174,7 @@ func (l *Loader) Term(at Now) (*Term, *Save) {
 	if err := t.begin(&l.cfg, at.Now); err != nil {
 		l.Outdated = append(l.Outdated, err)
 	}
-	if err := checkRuleBoundaries(l.data, l.settings.ruleList()); err != nil { // an earlier release may have led
+	if err := checkRuleBoundaries(l.data, l.settings.ruleList()); err != nil { // an old release may have saved them
 		l.Outdated = append(l.Outdated, err)
 	}
 	t.beginEvents(l.cfg.Name)

@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
-	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/oracle"
@@ -95,18 +94,18 @@ func report(m *metapb.Region, term uint64) *cluster.Region {
 func bootstrapped(t *testing.T) (durable, *Term) {
 	d := durable{}
 	m := d.load(t, now())
-	_, err := m.PutStore(store(1), registration.Store{}, now())
+	_, err := m.PutStore(store(1), latest(), now())
 	require.ErrorIs(t, err, ErrNotBootstrapped)
-	s, err := m.Bootstrap(store(1), registration.Store{}, first(), now())
+	s, err := m.Bootstrap(store(1), latest(), first(), now())
 	require.False(t, m.Bootstrapped(), "it is not before it is durable")
 	d.save(t, s, err)
-	_, err = m.Bootstrap(store(1), registration.Store{}, first(), now())
+	_, err = m.Bootstrap(store(1), latest(), first(), now())
 	require.ErrorIs(t, err, ErrAlreadyBootstrapped)
 	for id := uint64(2); id <= 3; id++ {
-		s, err = m.PutStore(store(id), registration.Store{}, now())
+		s, err = m.PutStore(store(id), latest(), now())
 		require.Nil(t, m.Cluster.Store(id), "it is not before it is durable")
 		d.save(t, s, err)
-		s, err = m.PutStore(store(id), registration.Store{}, now())
+		s, err = m.PutStore(store(id), latest(), now())
 		require.NoError(t, err)
 		require.Nil(t, s, "nothing is new")
 	}
@@ -187,7 +186,7 @@ func TestStoreThatComesUpIsUsed(t *testing.T) {
 	_, err := m.RegionHeartbeat(report(first(), 5), now())
 	require.NoError(t, err)
 	require.Empty(t, m.Tick(now()))
-	_, err = m.StoreHeartbeat(9, cluster.StoreStats{}, registration.Store{}, now())
+	_, err = m.StoreHeartbeat(9, cluster.StoreStats{}, latest(), now())
 	require.EqualError(t, err, "store 9 not found")
 	beat(t, m, 2, cluster.StoreStats{}, now())
 	commands := m.Tick(now())
@@ -416,7 +415,7 @@ func TestDrainedStoreIsBuried(t *testing.T) {
 	d.save(t, s, err)
 	require.Equal(t, cluster.Tombstone, m.Cluster.Store(1).State(t0))
 	var buried *cluster.TombstoneError
-	_, err = m.StoreHeartbeat(1, cluster.StoreStats{}, registration.Store{}, now())
+	_, err = m.StoreHeartbeat(1, cluster.StoreStats{}, latest(), now())
 	require.ErrorAs(t, err, &buried)
 	_, err = m.ReviveStore(1)
 	require.ErrorAs(t, err, &buried)

@@ -8,7 +8,7 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
-// originKey holds the cluster's api.Origin. A leader of an earlier release ignores it.
+// originKey holds the cluster's api.Origin.
 const originKey = "raft/status/origin"
 
 // Origin returns the origin of a keyspace, or that of the cluster if it is later or the name is empty.

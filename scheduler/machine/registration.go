@@ -13,16 +13,15 @@ import (
 )
 
 // selfPrefix is the durable prefix of stores' descriptions of themselves, in addition to metapb.Store. Each
-// store has one record, and releases that do not know it skip it. In key order the descriptions come after
+// store has one record. In key order the descriptions come after
 // the stores.
 const selfPrefix = "raft/self/"
 
 func selfKey(id uint64) string { return fmt.Sprintf("%s%020d", selfPrefix, id) }
 
-// described merges a store's new description into the known one. A store of an earlier release sends none,
-// and the known number of its start is kept. A store's TTL mode never changes. Fields that only decide
-// whether the store may start are dropped: a directory whose starts fail for days has more numbers than fit
-// into a record.
+// described merges a store's new description into the known one. A store's TTL mode never changes. Fields
+// that only decide whether the store may start are dropped: a directory whose starts fail for days has more
+// numbers than fit into a record.
 func described(known, self registration.Store) registration.Store {
 	self.Gone, self.Unreachable, self.Forgotten, self.Claims = nil, nil, 0, ""
 	self.Activity = nil // it belongs to the history, and must not reach etcd
@@ -60,7 +59,6 @@ func (t *Term) describe(id uint64, self registration.Store) *Save {
 }
 
 func (t *Term) takeSelf(id uint64, self registration.Store) {
-	t.told[id] = true
 	t.Cluster.DescribeStore(id, self)
 }
 
@@ -79,7 +77,8 @@ func unmarked(store *metapb.Store, self registration.Store) (*metapb.Store, regi
 	return registration.MarkTTL(store, false), self
 }
 
-// storeOp saves a store's meta with the TTL label, because a scheduler of the first release may lead next.
+// storeOp saves a store's meta with the TTL label, because a store of the first release's data has no
+// description until it registers.
 func storeOp(store *metapb.Store, self registration.Store) Op {
 	return Op{storeKey(store.Id), mustMarshal(registration.MarkTTL(store, self.TTL))}
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 )
@@ -23,12 +24,14 @@ var gone = []registration.Holder{{ID: 2, Address: store(2).Address}}
 
 func TestWhatAStoreSaysOfItselfOutlivesTheTerm(t *testing.T) {
 	d, m := bootstrapped(t)
-	self := registration.Store{Starts: []uint64{4, 9}, Forgotten: 2, Progress: 3, Level: 1, TTL: true, Gone: gone}
+	self := registration.Store{
+		Starts: []uint64{4, 9}, Forgotten: 2, Progress: 3, Level: feature.Latest, TTL: true, Gone: gone,
+	}
 	self.Activity = &registration.Activity{Failed: 1} // not for etcd
 	s, err := m.PutStore(store(2), self, now())
 	d.save(t, s, err)
 	// Only the last number is saved: after days of failed starts all of them would be too large for a record.
-	require.Equal(t, registration.Store{Starts: []uint64{9}, Progress: 3, Level: 1, TTL: true},
+	require.Equal(t, registration.Store{Starts: []uint64{9}, Progress: 3, Level: feature.Latest, TTL: true},
 		d.load(t, now()).Cluster.Store(2).Self)
 
 	s, err = m.PutStore(store(2), self, now())
@@ -36,10 +39,9 @@ func TestWhatAStoreSaysOfItselfOutlivesTheTerm(t *testing.T) {
 	require.Nil(t, s, "nothing is new")
 }
 
-// The first heartbeat describes a store that registered with a scheduler of an earlier release.
 func TestAHeartbeatTellsWhatTheRegistrationDidNot(t *testing.T) {
 	d, m := bootstrapped(t)
-	self := registration.Store{Starts: []uint64{4}, Level: 1}
+	self := registration.Store{Starts: []uint64{4}, Level: feature.Latest}
 	s, err := m.StoreHeartbeat(2, cluster.StoreStats{}, self, now())
 	require.NotNil(t, s)
 	d.save(t, s, err)
@@ -56,17 +58,6 @@ func TestAHeartbeatTellsWhatTheRegistrationDidNot(t *testing.T) {
 	require.Equal(t, self, d.load(t, now()).Cluster.Store(2).Self)
 }
 
-// A directory keeps its start numbers while an earlier release runs on it: the next start of this release
-// still has them, and the scheduler has the last one.
-func TestAStoreOfAnEarlierReleaseKeepsItsNumbers(t *testing.T) {
-	d, m := bootstrapped(t)
-	s, err := m.PutStore(store(2), registration.Store{Starts: []uint64{4, 9}, Level: 1, Gone: gone}, now())
-	d.save(t, s, err)
-	s, err = m.PutStore(store(2), registration.Store{}, now())
-	d.save(t, s, err)
-	require.Equal(t, registration.Store{Starts: []uint64{9}}, m.Cluster.Store(2).Self)
-}
-
 // A label that is removed from a store's configuration is removed when the store registers again. Labels that
 // an administrator has set or changed remain.
 func TestAStoreLosesALabelOfItsConfiguration(t *testing.T) {
@@ -74,7 +65,7 @@ func TestAStoreLosesALabelOfItsConfiguration(t *testing.T) {
 	register := func(labels ...*metapb.StoreLabel) []*metapb.StoreLabel {
 		own := store(2)
 		own.Labels = labels
-		s, err := m.PutStore(own, registration.Store{}, now())
+		s, err := m.PutStore(own, latest(), now())
 		d.save(t, s, err)
 		beat(t, m, 2, cluster.StoreStats{}, now())
 		m = d.load(t, now())
@@ -102,25 +93,24 @@ func TestLabelNamesMatchInAnyCase(t *testing.T) {
 	require.Equal(t, []*metapb.StoreLabel{{Key: "Zone", Value: "z2"}}, label("Zone", "z2"))
 	own := store(2)
 	own.Labels = []*metapb.StoreLabel{{Key: "zone", Value: "z3"}}
-	s, err := m.PutStore(own, registration.Store{}, now())
+	s, err := m.PutStore(own, latest(), now())
 	d.save(t, s, err)
 	require.Equal(t, own.Labels, m.Cluster.Store(2).Meta.Labels)
 	require.Empty(t, label("ZONE", ""))
 }
 
 // Changes of labels by administrators do not change a store's TTL mode, whether the store reports it in its
-// description or, as in the first release, by a label. The next leader may be of the first release: it finds
-// the label.
+// description or only by a label.
 func TestTheTTLModeIsNoLabelOfOperators(t *testing.T) {
 	marked := registration.MarkTTL(store(2), true)
-	for _, self := range []registration.Store{{}, {Starts: []uint64{4}, TTL: true}} {
+	for _, self := range []registration.Store{latest(), {Level: feature.Latest, Starts: []uint64{4}, TTL: true}} {
 		d, m := bootstrapped(t)
 		self.Gone = gone
 		s, err := m.PutStore(marked, self, now())
 		d.save(t, s, err)
 		s, err = m.LabelStore(2, map[string]string{"zone": "z2"}, true)
 		d.save(t, s, err)
-		s, err = m.PutStore(marked, registration.Store{}, now())
+		s, err = m.PutStore(marked, latest(), now())
 		d.save(t, s, err)
 		beat(t, m, 2, cluster.StoreStats{}, now())
 

@@ -6,7 +6,6 @@ import (
 
 	"github.com/pingcap/errors"
 
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
@@ -38,8 +37,6 @@ func (t *Term) ReserveKeyspaces(at Now) (*Save, error) {
 	case t.data == registration.RawData:
 		return nil, errors.New("raw keys of API version 1 cannot become those of a keyspace in place: copy them into a keyspace of " +
 			"another cluster (`shoal ctl kv export`, and there `shoal ctl kv import --keyspace`)")
-	case !feature.Keyspaces.On(t.ClusterLevel()):
-		return nil, errors.New("keyspaces need a finished upgrade to a release that knows them: see `shoal ctl upgrade`")
 	}
 	if t.data == "" {
 		ops, err := t.claimData(registration.KeyspaceData)

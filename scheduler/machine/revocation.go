@@ -8,7 +8,6 @@ import (
 
 	"github.com/pingcap/errors"
 
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
@@ -25,8 +24,6 @@ func (t *Term) RevokeKey(q api.KeyRevocation, users []KeyUser, at Now) (*Save, e
 	switch {
 	case err != nil:
 		return nil, err
-	case !feature.Safeguards.On(t.ClusterLevel()):
-		return nil, errors.New("revocations need a finished upgrade to a release that knows them: see `shoal ctl upgrade`")
 	case q.Undo:
 		return t.changeAccess(t.access.WithoutRevoked(key))
 	case q.Force:

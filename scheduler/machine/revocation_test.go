@@ -7,7 +7,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/proto/access"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
@@ -47,12 +46,6 @@ func TestKeysAreRevoked(t *testing.T) {
 	told := d.load(t, now()).ClusterLevel()
 	require.Equal(t, &access.Table{RevokedKeys: []string{stolen, ofStores}}, told.Access)
 	require.Nil(t, told.AccessRules())
-
-	m.finished = feature.Safeguards.Level - 1
-	_, err = revoke(api.KeyRevocation{Fingerprint: stolen})
-	require.ErrorContains(t, err, "need a finished upgrade")
-	_, err = m.Grant(access.Grant{Certificate: "ops", Right: access.Monitor})
-	require.ErrorContains(t, err, "needs a finished upgrade")
 }
 
 func TestEnforcementNeedsTheSameKindsOfNames(t *testing.T) {

@@ -10,8 +10,6 @@ import (
 
 	"github.com/pingcap/errors"
 
-	"github.com/shoal-kv/shoal/proto/feature"
-	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/schedule"
 	"github.com/shoal-kv/shoal/scheduler/schedule/placement"
@@ -277,9 +275,6 @@ func (s *settings) dropsDefault(now bool) (bool, error) {
 func (t *Term) SetBalancer(cfg schedule.BalancerConfig) (*Save, error) {
 	if err := cfg.Check(); err != nil {
 		return nil, err
-	}
-	if cfg.Name == api.GatherLeader && !feature.GatheredLeaders.On(t.ClusterLevel()) {
-		return nil, errors.Errorf("%s needs a finished upgrade: run `shoal ctl upgrade finish`", cfg.Name)
 	}
 	for _, id := range cfg.Stores {
 		if t.Cluster.Store(id) == nil {

@@ -57,7 +57,6 @@ func (t *Term) PutStore(store *metapb.Store, self registration.Store, at Now) (*
 	self = described(known, self)
 	self.Labels = configured
 	if old != nil && claim == nil && sameSelf(known, self) && bytes.Equal(mustMarshal(old.Meta), mustMarshal(store)) {
-		t.told[store.Id] = true
 		return nil, nil
 	}
 	save := &Save{

@@ -130,8 +130,6 @@ type Term struct {
 	emptying dataChange
 	// reserving is not zero while a cluster with transactions changes to one with keyspaces: see reserve.go.
 	reserving dataChange
-	// told are the stores that have sent their description in this term.
-	told map[uint64]bool
 	// resolved has the resolved timestamps that stores have reported in this term: below them, their data no
 	// longer changes.
 	resolved map[uint64]uint64

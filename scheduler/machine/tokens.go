@@ -10,7 +10,6 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/proto/access"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
@@ -40,8 +39,6 @@ func (t *Term) CreateToken(q api.NewToken, maker KeyUser, at Now) (api.Token, *S
 	}
 	tokens := t.Tokens(at)
 	switch i := slices.IndexFunc(tokens, func(k api.Token) bool { return k.ID == token.ID }); {
-	case !feature.Safeguards.On(t.ClusterLevel()):
-		return token, nil, errors.New("tokens need a finished upgrade to a release that knows them: see `shoal ctl upgrade`")
 	case slices.ContainsFunc(maker.Keys, func(key string) bool { return slices.Contains(t.access.RevokedKeys, key) }):
 		// A connection outlasts the revocation of its key by a moment.
 		return token, nil, errors.New("the key of this certificate, or that of its authority, is revoked")

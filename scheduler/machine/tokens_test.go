@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
@@ -37,9 +36,6 @@ func TestTokensAreSavedAndExpire(t *testing.T) {
 	require.Empty(t, d.load(t, at).Tokens(at))
 	_, _, err = m.RevokeToken(token.ID, at)
 	require.ErrorContains(t, err, "there is no token")
-	m.finished = feature.Safeguards.Level - 1
-	_, _, err = m.CreateToken(q, KeyUser{}, at)
-	require.ErrorContains(t, err, "finished upgrade")
 }
 
 func TestTokensEndWithTheKeyOfTheirMaker(t *testing.T) {

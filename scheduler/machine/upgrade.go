@@ -14,8 +14,8 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 )
 
-// finishedKey holds the level up to which the cluster's upgrade is finished, as a decimal number. Releases
-// that do not know the key skip it.
+// finishedKey holds the level up to which the cluster's upgrade is finished, as a decimal number. The data of
+// the first release lacks the key, and has level 0.
 const finishedKey = "raft/finished"
 
 // ClusterLevel returns what every store receives in the answers to its registrations and heartbeats. The
@@ -32,7 +32,7 @@ func (t *Term) ClusterLevel() registration.Cluster {
 	}
 	for _, s := range t.Cluster.Stores() {
 		if s.MayComeBack() {
-			c.Known = min(c.Known, s.Self.Level)
+			c.Known = min(c.Known, max(s.Self.Level, t.finished)) // a lower level cannot register again
 		}
 	}
 	return c
@@ -75,9 +75,7 @@ func (t *Term) FinishUpgrade(missing []string) (*Save, error) {
 	return &Save{Ops: []Op{finishedOp(feature.Latest)}, take: func(time.Time) { t.finished = feature.Latest }}, nil
 }
 
-// MissingLevel names the stores that do not know a level, and those that have not reported their level in
-// this term. A record of an earlier term may be out of date: a scheduler of release 0.1.0 may lead for some
-// time during a downgrade, and does not update the record when a store is downgraded too.
+// MissingLevel names the stores that do not know a level.
 //
 // A store that is marked as destroyed may still serve while it is being drained. It counts until its
 // heartbeats have stopped.
@@ -88,12 +86,30 @@ func (t *Term) MissingLevel(level uint32) (missing []string) {
 		case s.Meta.State == metapb.StoreState_Tombstone, s.Meta.PhysicallyDestroyed && silent:
 		case s.Self.Level < level:
 			missing = append(missing, fmt.Sprintf("store %d at %s knows level %d", s.ID(), s.Meta.Address, s.Self.Level))
-		case !t.told[s.ID()]:
-			missing = append(missing, fmt.Sprintf("store %d at %s has not reported to this scheduler yet", s.ID(),
-				s.Meta.Address))
 		}
 	}
 	return missing
+}
+
+// OldStores returns the stores that may still run a build below feature.Oldest. The term raises the cluster
+// to that level, so the caller of Term must first make sure that none of them serves.
+func (l *Loader) OldStores() (old []*metapb.Store) {
+	for _, s := range l.picture.Stores() {
+		if l.finished < feature.Oldest && s.Self.Level < feature.Oldest && s.Meta.State != metapb.StoreState_Tombstone {
+			old = append(old, s.Meta)
+		}
+	}
+	return old
+}
+
+// raiseLevel finishes the upgrade of an old cluster to feature.Oldest, because this build uses everything up
+// to that level without asking.
+func (l *Loader) raiseLevel() []Op {
+	if l.picture.Meta() == nil || l.finished >= feature.Oldest {
+		return nil
+	}
+	l.finished = feature.Oldest
+	return []Op{finishedOp(l.finished)}
 }
 
 func finishedOp(level uint32) Op {

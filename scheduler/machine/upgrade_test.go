@@ -1,9 +1,12 @@
 package machine
 
 import (
+	"maps"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/proto/feature"
@@ -34,87 +37,71 @@ func TestANewClusterBeginsFinished(t *testing.T) {
 	require.ErrorContains(t, err,
 		"store 2 runs a build of feature level 0, and the upgrade of this cluster to level 9 is finished")
 	require.ErrorContains(t, err, "Start the store with a build of level 9 or later")
+	_, err = m.StoreHeartbeat(1, cluster.StoreStats{}, registration.Store{}, now())
+	require.ErrorAs(t, err, &older)
+	_, err = durable{}.load(t, now()).Bootstrap(store(1), registration.Store{Level: feature.Oldest - 1}, first(), now())
+	require.ErrorAs(t, err, &older)
+}
+
+// The first save of a term raises the data of an old release to the oldest level that this build runs with.
+func TestATermRaisesAnOldLevel(t *testing.T) {
+	d, _ := begun(t, latest())
+	d.write([]Op{finishedOp(3), selfOp(1, registration.Store{Level: 3})})
+	oldStores := func() []*metapb.Store {
+		l := NewLoader(cfg, t0)
+		for _, key := range slices.Sorted(maps.Keys(d)) {
+			require.NoError(t, l.Take(key, d[key]))
+		}
+		return l.OldStores()
+	}
+	require.Equal(t, []*metapb.Store{store(1)}, oldStores())
+
+	m := d.load(t, now())
+	require.Equal(t, registration.Cluster{Known: feature.Oldest, Finished: feature.Oldest}, m.ClusterLevel())
+	require.Equal(t, finishedOp(feature.Oldest).Value, d[finishedKey])
+	require.Empty(t, oldStores(), "the level is raised only once")
+	_, err := m.PutStore(store(1), registration.Store{Level: 3}, now())
+	require.ErrorContains(t, err, "Start the store with a build of level 9 or later")
+}
+
+func TestAClusterOfTheFirstReleaseHasRawData(t *testing.T) {
+	d, _ := begun(t, latest())
+	delete(d, dataKey)
+	require.Equal(t, registration.RawData, d.load(t, now()).ClusterLevel().Data)
 }
 
 // During an upgrade, the known level is the lowest level of all stores, up or down, and a finished level
 // remains finished.
 func TestAnUpgrade(t *testing.T) {
-	d, m := begun(t, registration.Store{})
+	before := registration.Store{Level: feature.Latest - 1}
+	d, m := begun(t, latest())
+	m.finished = before.Level
 	put := func(id uint64, self registration.Store) {
 		t.Helper()
 		s, err := m.PutStore(store(id), self, now())
 		d.save(t, s, err)
 	}
-	put(2, registration.Store{})
-	put(3, registration.Store{})
-	require.Equal(t, registration.Cluster{Data: registration.RawData}, m.ClusterLevel())
-	put(1, latest())
-	put(2, latest())
-	require.Equal(t, registration.Cluster{Data: registration.RawData}, m.ClusterLevel())
-
+	put(2, before)
+	require.Equal(t, registration.Cluster{Known: before.Level, Finished: before.Level}, m.ClusterLevel())
 	_, err := m.FinishUpgrade([]string{"scheduler two does not answer"})
 	require.EqualError(t, err,
-		"the upgrade to feature level 9 cannot be finished yet: scheduler two does not answer; store 3 at d knows level 0. "+
+		"the upgrade to feature level 9 cannot be finished yet: scheduler two does not answer; store 2 at c knows level 8. "+
 			"Upgrade them, or remove those that will not come back")
 
-	put(3, latest())
-	require.Equal(t, registration.Cluster{Known: feature.Latest, Data: registration.RawData}, m.ClusterLevel())
-	put(2, registration.Store{}) // a downgrade is still possible
-	require.Equal(t, registration.Cluster{Data: registration.RawData}, m.ClusterLevel())
 	put(2, latest())
-
-	m = d.load(t, now())
-	_, err = m.FinishUpgrade(nil)
-	require.ErrorContains(t, err, "store 1 at b has not reported to this scheduler yet; store 2",
-		"an earlier scheduler may have let it go back")
-	for id := range uint64(3) {
-		s, err := m.StoreHeartbeat(id+1, cluster.StoreStats{}, latest(), now())
-		require.NoError(t, err)
-		require.Nil(t, s)
-	}
+	require.Equal(t, registration.Cluster{Known: feature.Latest, Finished: before.Level}, m.ClusterLevel())
+	put(2, before) // a downgrade is still possible
+	require.Equal(t, before.Level, m.ClusterLevel().Known)
+	put(2, latest())
 
 	s, err := m.FinishUpgrade(nil)
 	d.save(t, s, err)
-	m = d.load(t, now())
-	require.Equal(t, registration.Cluster{Known: feature.Latest, Finished: feature.Latest, Data: registration.RawData},
-		m.ClusterLevel())
-	_, err = m.PutStore(store(2), registration.Store{}, now())
-	require.ErrorContains(t, err, "store 2 runs a build of feature level 0")
+	require.Equal(t, registration.Cluster{Known: feature.Latest, Finished: feature.Latest}, m.ClusterLevel())
+	_, err = m.PutStore(store(2), before, now())
+	require.ErrorContains(t, err, "store 2 runs a build of feature level 8")
 	s, err = m.FinishUpgrade(nil)
 	require.NoError(t, err)
 	require.Nil(t, s, "it is finished")
-}
-
-// A cluster whose upgrade to an earlier level is finished accepts builds of that level, until the next
-// upgrade is finished too.
-func TestAFinishedClusterIsUpgradedAgain(t *testing.T) {
-	before := registration.Store{Level: 1}
-	d, m := begun(t, before)
-	put := func(id uint64, self registration.Store) error {
-		s, err := m.PutStore(store(id), self, now())
-		if err == nil {
-			d.save(t, s, err)
-		}
-		return err
-	}
-	require.NoError(t, put(2, before))
-	require.Equal(t, registration.Cluster{Known: 1, Finished: 1, Data: registration.RawData},
-		d.load(t, now()).ClusterLevel())
-	require.ErrorContains(t, put(3, registration.Store{}), "Start the store with a build of level 1 or later")
-	_, err := m.FinishUpgrade(nil)
-	require.ErrorContains(t, err,
-		"the upgrade to feature level 9 cannot be finished yet: store 1 at b knows level 1; store 2 at c knows level 1.")
-
-	require.NoError(t, put(1, latest()))
-	require.NoError(t, put(2, latest()))
-	require.Equal(t, registration.Cluster{Known: feature.Latest, Finished: 1, Data: registration.RawData},
-		m.ClusterLevel())
-	require.NoError(t, put(2, before), "it may go back")
-	require.Equal(t, registration.Cluster{Known: 1, Finished: 1, Data: registration.RawData}, m.ClusterLevel())
-	require.NoError(t, put(2, latest()))
-	s, err := m.FinishUpgrade(nil)
-	d.save(t, s, err)
-	require.ErrorContains(t, put(2, before), "Start the store with a build of level 9 or later")
 }
 
 // A store that cannot come back does not delay the upgrade.
@@ -127,7 +114,8 @@ func TestLostStoresDoNotCount(t *testing.T) {
 	s, err = m.DeleteStore(2, false)
 	d.save(t, s, err)
 	require.Zero(t, m.ClusterLevel().Known, "it still serves while it is drained")
-	beat(t, m, 2, cluster.StoreStats{}, now())
+	s, err = m.StoreHeartbeat(2, cluster.StoreStats{}, registration.Store{}, now())
+	d.save(t, s, err)
 	s, err = m.DeleteStore(2, true)
 	d.save(t, s, err)
 	require.Equal(t, feature.Latest, m.ClusterLevel().Known)

@@ -62,7 +62,7 @@ func (n *Member) checkHarmless(ctx context.Context, req any) error {
 		}
 	case *etcdserverpb.MemberAddRequest:
 		// In a larger group, etcd itself refuses a new voter that would cost the group its majority. So only a
-		// second voter is refused here: a scheduler of release 0.1.0 joins as a voter.
+		// second voter is refused here.
 		voters := slices.DeleteFunc(n.Members(), func(m MemberInfo) bool { return m.Learner })
 		if !r.IsLearner && len(voters) == 1 {
 			return refusal("a second voter would stop the cluster until it runs; start a scheduler with --join")

@@ -36,7 +36,7 @@ type Config struct {
 	RegionHeartbeat, StoreHeartbeat time.Duration
 	// Bandwidth is the speed at which a store receives snapshots, in bytes per second; 64 MiB if 0.
 	Bandwidth float64
-	// Cores is the CPU time of each store. With 0, stores report no load, like those of earlier releases.
+	// Cores is the CPU time of each store. With 0, stores report no load.
 	Cores float64
 	// RandomTransactions makes the stores report that the first split would cut many transactions.
 	RandomTransactions bool

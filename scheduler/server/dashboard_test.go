@@ -33,8 +33,8 @@ func TestDashboardShowsTheCluster(t *testing.T) {
 	require.Equal(t, true, o["halted"])
 	require.Len(t, o["stores"], 4)
 	first := o["stores"].([]any)[0].(object)
-	require.Equal(t, "Up", first["state"])
-	require.InDelta(t, 2, first["leaders"], 0)
+	require.Equal(t, "Up", first["store"].(object)["state_name"])
+	require.InDelta(t, 2, first["status"].(object)["leader_count"], 0)
 	require.InDelta(t, 1<<29, first["available"], 0)
 
 	strip := board(r, "strip?buckets=50")
@@ -44,9 +44,9 @@ func TestDashboardShowsTheCluster(t *testing.T) {
 	require.InDelta(t, 1<<10, second["write"], 100)
 	require.InDelta(t, 9, strip["hottest"].([]any)[0].(object)["id"], 0)
 
-	region := board(r, "region/9")
+	region := board(r, "region/9")["region"].(object)
 	require.Len(t, region["peers"], 3)
-	require.InDelta(t, 1, region["leader"], 0)
+	require.InDelta(t, 1, region["leader"].(object)["store_id"], 0)
 	code, _ := r.get("/dashboard/api/region/77")
 	require.Equal(t, 404, code)
 
@@ -73,7 +73,7 @@ func TestDashboardShowsOperators(t *testing.T) {
 	require.Equal(t, 200, code, body)
 	running := board(r, "overview")["running"].([]any)
 	require.Len(t, running, 1)
-	require.InDelta(t, 2, running[0].(object)["region"], 0)
+	require.InDelta(t, 2, running[0].(object)["region_id"], 0)
 	require.Equal(t, "admin-transfer-leader", running[0].(object)["desc"])
 	require.NotNil(t, board(r, "region/2")["operator"])
 	code, body = r.ask("DELETE", "/operators/2", "")

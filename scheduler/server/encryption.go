@@ -7,7 +7,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
@@ -23,12 +22,11 @@ func (s *Server) describeEncryption() *registration.Encryption {
 	return nil
 }
 
-// encryptionAllowed reports whether the cluster has never had a region, and whether no scheduler of an
-// earlier release can return to it.
-func (t *term) encryptionAllowed() (unused, upgraded bool) {
+// unused reports whether the cluster has never had a region.
+func (t *term) unused() bool {
 	t.sequencer.mu.RLock()
 	defer t.sequencer.mu.RUnlock()
-	return !t.machine.Bootstrapped(), feature.Encryption.On(t.machine.ClusterLevel())
+	return !t.machine.Bootstrapped()
 }
 
 // updateKeys rotates the data keys, and applies this member's settings to them once all members agree. During
@@ -36,7 +34,7 @@ func (t *term) encryptionAllowed() (unused, upgraded bool) {
 // wait, so that it never writes plaintext.
 func (t *term) updateKeys(ctx context.Context, agree func() bool) error {
 	keys := t.store.Keys()
-	if unused, upgraded := t.encryptionAllowed(); keys == nil || keys.Outdated() && !unused && (!upgraded || !agree()) {
+	if keys == nil || keys.Outdated() && !t.unused() && !agree() {
 		return nil
 	}
 	changed, err := t.store.UpdateKeys(ctx, t.clocks.Wall())
@@ -52,7 +50,7 @@ func (t *term) beginEncryption(ctx context.Context, alone bool) error {
 	if err := t.updateKeys(ctx, func() bool { return alone }); err != nil {
 		return err
 	}
-	if unused, _ := t.encryptionAllowed(); unused {
+	if t.unused() {
 		return t.store.Reseal(ctx, true)
 	}
 	return nil

@@ -106,7 +106,7 @@ func (t *term) sweep(ctx context.Context, s *gc.Sweep, stores *rpc.Conns[string]
 }
 
 // resolvedRanges asks all stores at once for the ranges without locks below a timestamp. If a store does not
-// answer, or runs an earlier release, the sweep visits its regions.
+// answer, the sweep visits its regions.
 func (t *term) resolvedRanges(ctx context.Context, point uint64, conns *rpc.Conns[string]) []keyrange.Range {
 	ctx, cancel := context.WithTimeout(ctx, resolvedTimeout)
 	defer cancel()

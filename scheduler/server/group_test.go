@@ -68,7 +68,7 @@ func (g *trio) roles() (leader *server.Server, followers []*server.Server) {
 
 func dialURL(t *testing.T, url string) *grpc.ClientConn {
 	conn, err := grpc.NewClient(strings.TrimPrefix(url, "http://"),
-		grpc.WithTransportCredentials(insecure.NewCredentials()))
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithUnaryInterceptor(describeStores))
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
 	return conn

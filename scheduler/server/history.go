@@ -118,7 +118,7 @@ func (s *Server) exportHistory(w io.Writer) error {
 }
 
 // collectHistory adds what the other members have recorded. They record nothing during this term, so one
-// answer of each is enough. A member that is down, or runs an earlier release, is asked again.
+// answer of each is enough. A member that is down is asked again.
 func (s *Server) collectHistory(ctx context.Context, t *term) {
 	ctx, cancel := context.WithCancel(ctx)
 	t.running.Go(func() { <-t.leadership.Lost(); cancel() })

@@ -86,8 +86,7 @@ func TestHTTPShapes(t *testing.T) {
     "status_address": "127.0.0.1:20180",
     "last_heartbeat": 1,
     "node_state": 1,
-    "state_name": "Up",
-    "release": "0.1.0"
+    "state_name": "Up"
   },
   "status": {
     "capacity": "1GiB",

@@ -13,8 +13,8 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 )
 
-// described returns a store's description from the metadata of its request; the zero value from a store of an
-// earlier release.
+// described returns a store's description from the metadata of its request. Without one, the store has level
+// 0.
 func described(ctx context.Context) (registration.Store, error) {
 	md, _ := metadata.FromIncomingContext(ctx)
 	self, err := registration.Decode[registration.Store](md.Get(registration.StoreHeader))

@@ -5,10 +5,15 @@ import (
 	"testing"
 
 	"github.com/pingcap/kvproto/pkg/keyspacepb"
+	"github.com/pingcap/kvproto/pkg/pdpb"
 	"github.com/pingcap/kvproto/pkg/resource_manager"
 	"github.com/stretchr/testify/require"
 	pd "github.com/tikv/pd/client"
 	"github.com/tikv/pd/client/opt"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/shoal-kv/shoal/proto/feature"
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 func (r *rig) client() (pd.Client, context.Context) {
@@ -64,7 +69,11 @@ func TestTheDefaultResourceGroup(t *testing.T) {
 // work on all keys.
 func TestThereAreNoKeyspaces(t *testing.T) {
 	r := newRig(t)
-	r.bootstrap() // by a store of a release that has only raw data
+	r.bootstrap()
+	self := registration.Store{Level: feature.Latest, Claims: registration.RawData}
+	_, err := r.pd.PutStore(metadata.AppendToOutgoingContext(r.ctx, registration.StoreHeader, self.Header()),
+		&pdpb.PutStoreRequest{Header: r.header(), Store: firstStore()})
+	require.NoError(t, err)
 	c, ctx := r.client()
 	all, err := c.GetAllKeyspaces(ctx, 0, 0)
 	require.NoError(t, err)

@@ -18,9 +18,12 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/shoal-kv/shoal/internal/timestamp"
+	"github.com/shoal-kv/shoal/proto/feature"
+	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/schedulertest"
 	"github.com/shoal-kv/shoal/scheduler/server"
 	"github.com/shoal-kv/shoal/test/testkit/leaks"
@@ -63,9 +66,18 @@ func newRig(t testing.TB, change ...func(*server.Config)) *rig {
 func (r *rig) start() {
 	r.s = schedulertest.Run(r.t, r.cfg)
 	conn, err := grpc.NewClient(strings.TrimPrefix(r.s.ClientURL(), "http://"),
-		grpc.WithTransportCredentials(insecure.NewCredentials()))
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithUnaryInterceptor(describeStores))
 	require.NoError(r.t, err)
 	r.conn, r.pd = conn, pdpb.NewPDClient(conn)
+}
+
+// describeStores gives the present level to the stores that a test does not describe itself.
+func describeStores(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn,
+	invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
+) error {
+	self := registration.Store{Level: feature.Latest}
+	ctx = metadata.AppendToOutgoingContext(ctx, registration.StoreHeader, self.Header()) // the first value counts
+	return invoke(ctx, method, req, reply, conn, opts...)
 }
 
 func (r *rig) stop() {

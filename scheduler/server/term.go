@@ -95,6 +95,9 @@ func (t *term) load(ctx context.Context, recovered bool, cfg machine.Config) err
 			return err
 		}
 	}
+	if err := t.checkOldStores(ctx, l.OldStores()); err != nil {
+		return err
+	}
 	at := t.now()
 	m, save := l.Term(at)
 	for _, err := range l.Outdated {

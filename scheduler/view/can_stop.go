@@ -8,7 +8,6 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 
-	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 )
@@ -84,8 +83,6 @@ func (c stopCheck) fault(r *cluster.Region, p *metapb.Peer) string {
 		return "does not answer the region's leader"
 	case s.Self.CatchingUp || r.IsPending(p.Id):
 		return "has not caught up"
-	case s.Self.Level < registration.CaughtUpLevel && r.Reported.Before(s.Started):
-		return "has started after the region's last report"
 	}
 	return ""
 }

@@ -41,10 +41,6 @@ func TestCanStop(t *testing.T) {
 		"has not caught up": func(_ *schedsim.Cluster, s *schedsim.Store) { s.Self.CatchingUp = true },
 		"is stopping":       func(_ *schedsim.Cluster, s *schedsim.Store) { s.Stats.IsStopping = true },
 		"is full":           func(_ *schedsim.Cluster, s *schedsim.Store) { s.Stats.Capacity = 1 },
-		"has started after": func(c *schedsim.Cluster, s *schedsim.Store) {
-			s.Self.Level, s.Stats.StartTime = 7, uint32(c.Now().Unix())
-			c.Term.Cluster.DescribeStore(2, s.Self)
-		},
 	} {
 		c := threeStores()
 		spoil(c, c.Store(2))

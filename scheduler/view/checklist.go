@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/proto/access"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
@@ -82,13 +81,12 @@ func (e *examination) logs(all processes) {
 // Checklist compares a cluster with the checklist for production in docs/operate/security.md. members are the
 // schedulers.
 func Checklist(l Leader, members []api.MemberHealth) api.Checklist {
-	var told registration.Cluster
 	var table access.Table
-	l.Read(func(m *machine.Term) { told, table = m.ClusterLevel(), m.Access() })
-	return checklist(processesOf(View{l}.Stores(), members, l.Now().Now), told, table)
+	l.Read(func(m *machine.Term) { table = m.Access() })
+	return checklist(processesOf(View{l}.Stores(), members, l.Now().Now), table)
 }
 
-func checklist(all processes, told registration.Cluster, table access.Table) api.Checklist {
+func checklist(all processes, table access.Table) api.Checklist {
 	list := api.Checklist{Passed: true}
 	// add adds an item, which has failed unless found is empty.
 	add := func(name, text, found, do string) {
@@ -110,9 +108,7 @@ func checklist(all processes, told registration.Cluster, table access.Table) api
 	}
 	silent := all.where(func(p process) bool { return p.Safeguards == nil })
 	add("reports", "all stores and schedulers report their settings", unless(silent == "", "not known: "+silent),
-		"start or upgrade them: the other items omit them")
-	add("upgrade", "the upgrade is finished", unless(feature.Safeguards.On(told), "keys cannot be revoked yet"),
-		"`shoal ctl upgrade finish`")
+		"start them: the other items omit them")
 	add("tls", "all connections use mutual TLS", each("plain text", func(p process) bool { return len(p.Keys) == 0 }),
 		"give all stores and schedulers certificates in [security]")
 	add("expiry", "no member's certificate ends soon", each("ends soon", func(p process) bool { return p.expires }),

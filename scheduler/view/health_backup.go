@@ -51,7 +51,7 @@ func (v View) Backups() []api.Backup {
 func isLog(b api.Barrier) bool { return strings.HasPrefix(b.ServiceID, api.BackupLogBarrier) }
 
 // singleLogLag returns the barrier that is furthest behind among the logs of single backups, and its age; 0
-// if there is none. The command of an earlier release reports nothing else.
+// if there is none.
 func (v View) singleLogLag(backups []api.Backup) (barrier string, lag time.Duration) {
 	at := v.Now()
 	v.Read(func(m *machine.Term) {

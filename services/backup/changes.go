@@ -12,7 +12,6 @@ import (
 
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/cdcpb"
-	"github.com/tikv/client-go/v2/oracle"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/shoal-kv/shoal/internal/form"
@@ -295,7 +294,7 @@ func (c *Changes) Verify(ctx context.Context, until uint64) error {
 // The log of an earlier release may lack the deletion of a keyspace. That keyspace also counts as deleted if
 // another one has taken its name, which must not get its rows.
 func (c *Changes) keyspacesAt(until uint64) (all []api.Keyspace, deleted registration.KeyspaceIDs) {
-	second, byID := oracle.GetTimeFromTS(until).Unix(), make(map[uint32]api.Keyspace)
+	second, byID := timestamp.Time(until).Unix(), make(map[uint32]api.Keyspace)
 	for _, k := range c.m.Keyspaces {
 		byID[k.ID] = k
 	}
@@ -350,7 +349,7 @@ func (m Moment) In(first, end uint64) uint64 {
 	switch {
 	case m.Timestamp == Latest, m.Time && timestamp.Physical(m.Timestamp) == timestamp.Physical(end):
 		return end
-	case m.Time && m.Timestamp < first && oracle.GetTimeFromTS(m.Timestamp).Unix() == oracle.GetTimeFromTS(first).Unix():
+	case m.Time && m.Timestamp < first && timestamp.Time(m.Timestamp).Unix() == timestamp.Time(first).Unix():
 		return first
 	}
 	return m.Timestamp

@@ -1,28 +1,15 @@
 package backup
 
 import (
-	"cmp"
-	"context"
-	stderrors "errors"
 	"fmt"
-	"io"
 	"slices"
-	"sync/atomic"
-	"time"
 
 	"github.com/pingcap/kvproto/pkg/cdcpb"
-	"golang.org/x/sync/errgroup"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 
-	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/proto/keyspace"
-	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/watch"
 )
@@ -31,7 +18,7 @@ import (
 // is durable together with the first resolved timestamp beyond it. A replay skips these rows, because no
 // moment reaches their commit timestamp.
 //
-// A gap without a cause is a doubt: a store of an earlier release, which reports no gaps, has taken part.
+// A gap without a cause is a doubt, which only old logs have: a store that reported no gaps has taken part.
 
 // gapRow returns the row of a gap.
 func gapRow(g *watch.Gap) *cdcpb.Event_Row {
@@ -117,47 +104,4 @@ func LocateGap(g *watch.Gap) string {
 		return fmt.Sprintf("%s in the keys from %q on", text, g.Start)
 	}
 	return text
-}
-
-// anyMissesGaps reports whether a store of an earlier release runs, which records no gaps. Stores that do not
-// answer do not count.
-func anyMissesGaps(ctx context.Context, pd *pdapi.Client) (bool, error) {
-	stores, err := pd.Stores(ctx)
-	var misses atomic.Bool
-	var group errgroup.Group
-	group.SetLimit(askedAtOnce)
-	for i := range stores {
-		group.Go(func() error {
-			conn, err := rpc.Dial(stores[i].Store.Address, pd.Security())
-			if err != nil {
-				return err
-			}
-			if missesGaps(ctx, conn) {
-				misses.Store(true)
-			}
-			return conn.Close()
-		})
-	}
-	err = cmp.Or(err, group.Wait())
-	return misses.Load(), err
-}
-
-// askedAtOnce is the number of stores that anyMissesGaps asks at a time, and askTimeout limits the wait for
-// one.
-const askedAtOnce, askTimeout = 16, 3 * time.Second
-
-// missesGaps opens a stream without feeds, whose header shows whether the store reports gaps.
-func missesGaps(ctx context.Context, conn *grpc.ClientConn) bool {
-	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(ctx, gap.Metadata, "true"), askTimeout)
-	defer cancel()
-	stream, err := cdcpb.NewChangeDataClient(conn).EventFeed(ctx)
-	if err != nil {
-		return false
-	}
-	_ = stream.CloseSend() // Recv returns its error
-	if _, err = stream.Recv(); !stderrors.Is(err, io.EOF) {
-		return status.Code(err) == codes.Unimplemented
-	}
-	header, err := stream.Header()
-	return err == nil && len(header.Get(gap.Metadata)) == 0
 }

@@ -10,8 +10,8 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/cdcpb"
 	"github.com/stretchr/testify/require"
-	"github.com/tikv/client-go/v2/oracle"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -145,14 +145,14 @@ func TestHoleBetweenRuns(t *testing.T) {
 // `backup` prints its time in whole seconds.
 func TestPrintedTimeOfABackupIsCovered(t *testing.T) {
 	second := time.Unix(1_700_000_000, 0)
-	first := oracle.GoTimeToTS(second.Add(700*time.Millisecond)) + 3
-	require.Equal(t, first, Moment{oracle.GoTimeToTS(second), true}.In(first, first))
-	require.Less(t, Moment{oracle.GoTimeToTS(second.Add(-time.Second)), true}.In(first, first), first)
+	first := timestamp.At(second.Add(700*time.Millisecond)) + 3
+	require.Equal(t, first, Moment{timestamp.At(second), true}.In(first, first))
+	require.Less(t, Moment{timestamp.At(second.Add(-time.Second)), true}.In(first, first), first)
 }
 
 // A chunk that was written late lists the keyspaces of a later time than its changes.
 func TestKeyspacesOfAMoment(t *testing.T) {
-	at := func(second int64) uint64 { return oracle.GoTimeToTS(time.Unix(second, 0)) }
+	at := func(second int64) uint64 { return timestamp.At(time.Unix(second, 0)) }
 	space := func(id uint32, name string, state api.KeyspaceState, created, changed int64) api.Keyspace {
 		return api.Keyspace{ID: id, Name: name, State: state, CreatedAt: created, StateChangedAt: changed}
 	}

@@ -90,7 +90,6 @@ type following struct {
 	// header has the keyspaces as they were last read.
 	header   chunkHeader
 	settings *Settings
-	doubted  bool
 }
 
 // LogBarrier returns the name of the barrier that keeps old versions for the log of a backup.
@@ -338,14 +337,6 @@ func (f *following) tend(ctx context.Context) error {
 	}
 	if now, err := f.readSettings(ctx); err == nil {
 		f.settings, _ = now.replace(ctx, f.log.m.place, f.settings)
-	}
-	if f.doubted {
-		return nil
-	}
-	if f.doubted, _ = anyMissesGaps(ctx, f.pd); f.doubted {
-		f.Warn("a store of an earlier release runs, so gaps may be missed: make another backup after a bulk load " +
-			"or the deletion of a range")
-		f.addGap(&watch.Gap{After: f.state.End})
 	}
 	return nil
 }

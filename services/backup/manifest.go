@@ -36,9 +36,9 @@ import (
 	"time"
 
 	"github.com/pingcap/errors"
-	"github.com/tikv/client-go/v2/oracle"
 
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/proto/backup"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -122,7 +122,7 @@ type File struct {
 func (m *Manifest) Complete() bool { return !m.Ended.IsZero() }
 
 // Moment returns the timestamp of the backup's state. For raw keys, that is the beginning of the backup.
-func (m *Manifest) Moment() uint64 { return cmp.Or(m.Timestamp, oracle.GoTimeToTS(m.Began)) }
+func (m *Manifest) Moment() uint64 { return cmp.Or(m.Timestamp, timestamp.At(m.Began)) }
 
 // Place returns where the backup is.
 func (m *Manifest) Place() *storage.Place { return m.place }

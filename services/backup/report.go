@@ -19,7 +19,7 @@ func (c *Cluster) Report(ctx context.Context, r api.BackupReport) bool {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	err := c.pd.ReportBackup(ctx, r)
-	var refused *pdapi.Error // for example by a scheduler of an earlier release
+	var refused *pdapi.Error
 	return err == nil || stderrors.As(err, &refused) && refused.Code < http.StatusInternalServerError
 }
 

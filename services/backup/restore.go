@@ -38,8 +38,8 @@ type RestoreOptions struct {
 	Generations []*Generation
 	// Settings determine what is restored beside the rows.
 	Settings SettingsOptions
-	// Load writes rows to the cluster. If it cannot write any, Puts is used: stores of an earlier release, and
-	// those with another engine, ingest no tables. Puts also writes the transactions that a log must see.
+	// Load writes rows to the cluster. If it cannot write any, Puts is used: stores with another engine
+	// ingest no tables. Puts also writes the transactions that a log must see.
 	Load, Puts Load
 	// Step is called when the next step begins.
 	Step func(what string)

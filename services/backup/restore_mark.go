@@ -3,9 +3,7 @@ package backup
 import (
 	"cmp"
 	"context"
-	stderrors "errors"
 	"fmt"
-	"net/http"
 	"regexp"
 	"slices"
 	"strconv"
@@ -13,7 +11,6 @@ import (
 
 	"github.com/pingcap/errors"
 
-	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -162,8 +159,5 @@ func (r *restoring) record(ctx context.Context, since uint64) error {
 		done.AsOf = r.Until
 	}
 	err := insist(ctx, func() error { return r.pd.RecordRestore(ctx, done) })
-	if refused, ok := stderrors.AsType[*pdapi.Error](err); ok && refused.Code == http.StatusNotFound {
-		return nil // the scheduler is of an earlier release
-	}
 	return errors.Annotate(err, "all is restored, but the cluster has not recorded it: restart the services of the former cluster")
 }

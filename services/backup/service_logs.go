@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/pingcap/errors"
-	"github.com/tikv/client-go/v2/oracle"
 
 	"github.com/shoal-kv/shoal/client/barrier"
 	"github.com/shoal-kv/shoal/internal/form"
@@ -184,7 +183,7 @@ func (l *logs) update(k *keptLog, state LogState) {
 func (l *logs) review() (known bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	now, maxLag := oracle.GoTimeToTS(l.service.pd.Now()), l.service.MaxLag
+	now, maxLag := timestamp.At(l.service.pd.Now()), l.service.MaxLag
 	known = len(l.kept) == 0 || l.kept[len(l.kept)-1].listed
 	for i, k := range l.kept {
 		if k.ended || !k.listed {
@@ -203,7 +202,7 @@ func (l *logs) review() (known bool) {
 			}
 		}
 		// The age of a backup that has just become good is no lag of its log.
-		if since := max(k.state.End, min(oracle.GoTimeToTS(k.m.Ended), now)); now > since+timestamp.Span(maxLag) {
+		if since := max(k.state.End, min(timestamp.At(k.m.Ended), now)); now > since+timestamp.Span(maxLag) {
 			l.giveUp(k, fmt.Sprintf("it ends at %s, more than --max-lag (%s) ago", form.TimeOf(k.state.End), maxLag))
 		}
 	}

@@ -77,9 +77,6 @@ func (w *writing) receive(ctx context.Context, at *replica, file *File, out io.W
 	if _, err := check.Finish(); err != nil {
 		return err
 	}
-	if m.Since > 0 && m.EmptyValues && !file.EmptyValues {
-		return errors.New("it is of an earlier release than the stores of the earlier backup: upgrade it, or make a full backup")
-	}
 	if sent := file.Summary; came.Lasting != sent.Lasting || came.Expiring != sent.Expiring {
 		return errors.Errorf("the store has read %s, and %s came", sent.Lasting, came.Lasting)
 	}

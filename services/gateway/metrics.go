@@ -9,7 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
-	"github.com/tikv/client-go/v2/oracle"
+
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 // metrics have no key and no caller's name as a label: those are unlimited, and every caller can read the
@@ -38,7 +39,7 @@ func newMetrics(g *Gateway, r *prometheus.Registry) *metrics {
 	gauge("shoal_http_feed_lag_seconds", "Age of the oldest resolved timestamp of a shared change feed.", func() float64 {
 		s := g.states.current.Load()
 		if _, least := g.feeds.running(); least != 0 {
-			return max(0, (oracle.GetTimeFromTS(s.Timestamp).Sub(oracle.GetTimeFromTS(least)) + time.Since(s.read)).Seconds())
+			return max(0, (timestamp.Time(s.Timestamp).Sub(timestamp.Time(least)) + time.Since(s.read)).Seconds())
 		}
 		return 0
 	})

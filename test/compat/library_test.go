@@ -4,7 +4,6 @@ package compat
 
 import (
 	"bufio"
-	"context"
 	"fmt"
 	"io"
 	"os"
@@ -12,15 +11,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/proto/feature"
-	"github.com/shoal-kv/shoal/replica"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/test/testkit/process"
-	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 // library keeps a group in its directory, and libraryOnStores in boltstore and filesnap.
@@ -29,17 +25,10 @@ var (
 	libraryOnStores = program{dir: "testdata/replica", files: []string{"main.go", "stores.go"}}
 )
 
-// firstLibrary is the commit with the first format of package replica. It is no release, but its groups stay
-// supported.
-const firstLibrary = "593ee9613a14dc82fbb0775e88b33aee02b877c5"
-
-// TestLibraryUpgrade upgrades a group of the previous release, and at full size also one of the first format.
+// TestLibraryUpgrade upgrades a group of the previous release.
 func TestLibraryUpgrade(t *testing.T) {
 	t.Parallel()
-	previous, first := previousRelease(), feature.Release{Name: "first format", Commit: firstLibrary}
-	for _, r := range size.Pick([]feature.Release{previous}, []feature.Release{first, previous}) {
-		t.Run(r.Name, func(t *testing.T) { libraryUpgrade(t, library.ofRelease(t, r.Commit), library.ofThisTree(t)) })
-	}
+	libraryUpgrade(t, library.ofRelease(t, previousRelease().Commit), library.ofThisTree(t))
 }
 
 // libraryUpgrade replaces the hosts of a release's library one by one with the present one, and then returns
@@ -88,51 +77,6 @@ func libraryUpgrade(t *testing.T, old, present string) {
 	for _, h := range hosts {
 		h.stop(t)
 	}
-}
-
-// A host of this tree compares a group with two hosts of release 0.3.0. They are named as not
-// compared, and apply no command for it, whoever leads.
-func TestCompareWithARelease(t *testing.T) {
-	t.Parallel()
-	old := library.ofRelease(t, feature.Releases()[2].Commit) // 0.3.0, the last one without Compare
-	dir, addrs := t.TempDir(), process.FreeAddresses(t, 3)
-	hosts := []*libraryHost{
-		startLibrary(t, old, hostDir(dir, 0), addrs[0], addrs...), startLibrary(t, old, hostDir(dir, 1), addrs[1], addrs...),
-	}
-	g, err := replica.Open(hostDir(dir, 2), addrs[2], addrs, replica.JSON(new(commandList)))
-	require.NoError(t, err)
-	defer func() { require.NoError(t, g.Close()) }()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	require.Eventually(t, func() bool { // a connection that has failed at the start is made again after a pause
-		_, err := g.Compare(ctx)
-		return strings.Count(fmt.Sprint(err), "earlier release") == 2
-	}, time.Minute, 50*time.Millisecond)
-	for i, leader := range addrs {
-		require.NoError(t, g.Transfer(ctx, leader))
-		c, err := g.Compare(ctx)
-		require.ErrorIs(t, err, replica.ErrNotCompared)
-		require.EqualValues(t, i, c.Index)
-		for _, r := range c.Replicas {
-			if r.Addr == addrs[2] {
-				require.NoError(t, r.Err)
-			} else {
-				require.EqualError(t, r.Err, "it runs an earlier release than 0.4.0")
-			}
-		}
-		hosts[0].call(t, "apply x")
-	}
-	for _, h := range hosts {
-		require.Equal(t, "x x x", h.call(t, "read"))
-	}
-}
-
-// commandList is the state of the program library.
-type commandList struct{ All []string }
-
-func (c *commandList) Apply(e replica.Entry) []byte {
-	c.All = append(c.All, string(e.Command))
-	return nil
 }
 
 // writeGroup writes a group whose third member was added later, and was behind when all were killed. The

@@ -15,11 +15,11 @@ import (
 	"github.com/shoal-kv/shoal"
 )
 
-// The way in which a transfer across regions commits changes with the releases of the stores, and again when
-// the upgrade is finished. Each acknowledged transfer must be applied once, and no other one.
+// Transfers across regions commit at stores of both releases. Each acknowledged transfer must be applied
+// once, and no other one.
 func TestRollingUpgradeUnderTransfers(t *testing.T) {
 	t.Parallel()
-	rollingUpgrade(t, previousRelease(), startTransfers)
+	rollingUpgrade(t, startTransfers)
 }
 
 // bank has one account for each key of the load's first writer.

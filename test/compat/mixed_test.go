@@ -21,24 +21,19 @@ import (
 
 	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/test/testkit/process"
-	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
-// TestRollingUpgrade upgrades a cluster of the previous release, and at full size one of every release.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	for _, r := range size.Pick([]feature.Release{previousRelease()}, earlierReleases()) {
-		t.Run(r.Name, func(t *testing.T) {
-			rollingUpgrade(t, r, func(t *testing.T, c *cluster) *load { return startPuts(t, c.client()) })
-		})
-	}
+	rollingUpgrade(t, func(t *testing.T, c *cluster) *load { return startPuts(t, c.client()) })
 }
 
-// rollingUpgrade replaces the processes of a release's cluster one by one with the present build, and once
-// returns the scheduler and a store to the old one. Meanwhile clients write, and regions split and merge.
-// Clients notice nothing. An upgrade to a higher level can be finished only after the last process is
+// rollingUpgrade replaces the processes of the previous release's cluster one by one with the present build,
+// and once returns the scheduler and a store to the old one. Meanwhile clients write, and regions split and
+// merge. Clients notice nothing. An upgrade to a higher level can be finished only after the last process is
 // replaced; then the cluster rejects the release's build.
-func rollingUpgrade(t *testing.T, r feature.Release, begin func(*testing.T, *cluster) *load) {
+func rollingUpgrade(t *testing.T, begin func(*testing.T, *cluster) *load) {
+	r := previousRelease()
 	old, today := process.ReleaseBinary(t, r.Commit), process.Binary(t)
 	c := start(t, old, t.TempDir())
 	l := begin(t, c)
@@ -108,7 +103,7 @@ func (c *cluster) waitReleases(r feature.Release, old string) {
 // build runs, the scheduler rejects this and names each such process.
 func (c *cluster) finishUpgrade(r feature.Release, old, today string) {
 	c.t.Helper()
-	if c.Scheduler.Bin == old && r.Level > 0 {
+	if c.Scheduler.Bin == old {
 		return // this scheduler knows only its own level, which is finished
 	}
 	missing := []string{}
@@ -117,18 +112,13 @@ func (c *cluster) finishUpgrade(r feature.Release, old, today string) {
 			missing = append(missing, fmt.Sprintf("at %s knows level %d", c.Addrs[i], r.Level))
 		}
 	}
-	if c.Scheduler.Bin == old {
-		missing = []string{"upgrade the schedulers first"}
-	}
 	c.wait(fmt.Sprintf("the upgrade's end waits for %q alone", missing), func() bool {
 		_, err := c.ctl(today, "upgrade", "finish")
 		if len(missing) == 0 {
 			return err == nil
 		}
 		require.Error(c.t, err)
-		said := err.Error()
-		unsaid := func(m string) bool { return !strings.Contains(said, m) }
-		return unsaid("has not reported") && !slices.ContainsFunc(missing, unsaid)
+		return !slices.ContainsFunc(missing, func(m string) bool { return !strings.Contains(err.Error(), m) })
 	})
 }
 
@@ -150,7 +140,7 @@ func (c *cluster) refuses(old, today string) {
 	require.Error(c.t, s.Wait(), "an old build may not go on with the data")
 	// Once the store knows that the upgrade is finished, its data contains this and the old build rejects it;
 	// before that, the scheduler rejects the old build.
-	require.Regexp(c.t, "written by another release|this build of shoal knows level|"+advice, s.Output()[before:])
+	require.Regexp(c.t, "this build of shoal knows level|"+advice, s.Output()[before:])
 	s.Bin = today
 	s.Start()
 	c.waitCaughtUp()

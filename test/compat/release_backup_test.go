@@ -20,6 +20,7 @@ import (
 
 	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/test/testkit/process"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 // writeBackup writes a backup of transactions, and a log of later changes in at least two files. The
@@ -85,11 +86,12 @@ func openBackup(t *testing.T, _ feature.Release, bin, dir, want string) {
 // Release 0.3.0 begins a backup, and runs out of space. This build completes it, and continues the release's
 // log, whose first record is damaged, without changing that file.
 func TestBackupOfAReleaseContinues(t *testing.T) {
+	size.OnlyFull(t) // it builds one more release
 	t.Parallel()
 	releases := earlierReleases()
 	first := releases[slices.IndexFunc(releases, func(r feature.Release) bool { return r.Name == "0.3.0" })]
 	old, today, backup := process.ReleaseBinary(t, first.Commit), process.Binary(t), filepath.Join(t.TempDir(), "backup")
-	c := start(t, old, t.TempDir())
+	c := start(t, today, t.TempDir())
 	x, large := c.txn(), make([]byte, 1<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(large)
 	c.runner(old)("region", "split", fmt.Sprint(c.Regions()[0].ID), "b", "c", "d", "e", "--txn")

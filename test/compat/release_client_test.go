@@ -13,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal"
-	"github.com/shoal-kv/shoal/proto/feature"
 )
 
 var dyingClient = program{dir: "testdata/client", files: []string{"main.go"}}
@@ -30,10 +29,10 @@ var parallelDeaths = map[string]int{
 	"committed in parallel": 4, "parallel without a secondary lock": 2, "parallel without a primary lock": 2,
 }
 
-// emptyKey has an empty value in these releases.
+// emptyKey has an empty value since release 0.7.0.
 const emptyKey = "c/empty"
 
-func (c *cluster) hasEmptyValues() bool { return c.release.Level >= feature.EmptyValues.Level }
+func (c *cluster) hasEmptyValues() bool { return c.release.Level >= 9 }
 
 func (c *cluster) deaths() map[string]int {
 	all := maps.Clone(deaths)

@@ -149,27 +149,22 @@ func (m mode) open(t *testing.T, r feature.Release, bin, dir, want string) {
 	c := m.setup.start(t, bin, dir)
 	c.release = r
 	require.Equal(t, want, c.describe()+m.describe(c))
-	c.requireLogs(r.Level >= feature.Segments.Level) // the release could still start on this data
 	c.wait("the upgrade is finished", func() bool { _, err := c.ctl(bin, "upgrade", "finish"); return err == nil })
 	for _, s := range c.Stores {
 		s.Stop()
 		s.Start()
 	}
 	c.waitCaughtUp()
-	c.requireLogs(true)
+	c.requireSegments()
 	require.Equal(t, want, c.describe()+m.describe(c))
 	m.use(c)
 }
 
-// requireLogs checks where the stores keep their raft logs: in segments, or in an engine.
-func (c *cluster) requireLogs(inSegments bool) {
-	used, unused := "raft", "raft-log"
-	if inSegments {
-		used, unused = unused, used
-	}
+// requireSegments checks that the stores have moved their raft logs from an engine to segments.
+func (c *cluster) requireSegments() {
 	for i := range c.Stores {
-		require.DirExists(c.t, filepath.Join(c.StoreDir(i), used))
-		require.NoDirExists(c.t, filepath.Join(c.StoreDir(i), unused))
+		require.DirExists(c.t, filepath.Join(c.StoreDir(i), "raft-log"))
+		require.NoDirExists(c.t, filepath.Join(c.StoreDir(i), "raft"))
 	}
 }
 

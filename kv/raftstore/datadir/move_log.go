@@ -19,7 +19,7 @@ func (d Directory) MoveLog(to segmentlog.Options) (bool, error) {
 	if !inEngine {
 		return false, nil
 	}
-	if err := d.RaiseLevel(feature.Bundles.Level); err != nil {
+	if err := d.RaiseLevel(feature.Oldest); err != nil {
 		return false, err
 	}
 	err := segmentlog.Convert(old, to)

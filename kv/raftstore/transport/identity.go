@@ -25,7 +25,7 @@ const (
 )
 
 // sender is the process at the other end of an incoming stream: a store, and the number of its start, which
-// is 0 for an earlier release.
+// is 0 if the sender names none.
 type sender struct{ store, start uint64 }
 
 // identify returns a context for streams to that store.

@@ -10,8 +10,8 @@ type Newest struct {
 	starts map[uint64]uint64
 }
 
-// Admits reports whether messages of that start of a store are accepted, and records the start. Stores of an
-// earlier release have the number 0, and are accepted.
+// Admits reports whether messages of that start of a store are accepted, and records the start. A sender
+// without a number has 0, and is accepted.
 func (n *Newest) Admits(store, start uint64) bool {
 	if start == 0 {
 		return true

@@ -275,7 +275,7 @@ func (c *Service) post(ctx context.Context, messages []closed.Message) {
 	}
 }
 
-// check returns the answer of another store, or nil. A store of an earlier release does not know the request.
+// check returns the answer of another store, or nil.
 func (c *Service) check(ctx context.Context, m closed.Message) (resp *kvrpcpb.CheckLeaderResponse) {
 	ctx, cancel := context.WithTimeout(ctx, closed.AnswerWait)
 	defer cancel()

@@ -14,7 +14,6 @@ import (
 // In a cluster of raw keys, only regions with feeds get pairs. A feed stays on its store when the region's
 // leader moves, so the new leader does not know of it. Therefore the feed's store requests pairs from the
 // leader's store. The request is a CheckLeader that names the regions without a term, which no leader sends.
-// A store of an earlier release ignores it, and the feed ends with NotLeader.
 
 const (
 	// requestEvery is the interval between two requests, and requestLasts how long a leader computes pairs after

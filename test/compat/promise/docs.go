@@ -14,7 +14,8 @@ import (
 const removedHeading = "**Removed**"
 
 var (
-	codeSpan = regexp.MustCompile("`[^`]+`")
+	codeSpan       = regexp.MustCompile("`[^`]+`")
+	removedCommand = regexp.MustCompile("(?m)^- `(shoal [^`]+)`")
 	// A name may contain dots and hyphens, as --kv.config does, or be a part of such a word, as in DB.Get.
 	wholeWord, wordPart = regexp.MustCompile(`[\w.-]*\w`), regexp.MustCompile(`[\w-]+`)
 )
@@ -30,13 +31,17 @@ func repository(t testing.TB) fs.FS {
 	return nil
 }
 
-// removedNames returns the words in backquotes below removedHeading in the changelog's newest section.
-func removedNames(changelog []byte) map[string]bool {
+// removals returns the words in backquotes below removedHeading in the changelog's newest section, and the
+// commands with which its bullets begin.
+func removals(changelog []byte) (names map[string]bool, commands []string) {
 	_, newest, _ := strings.Cut(string(changelog), "\n## ")
 	newest, _, _ = strings.Cut(newest, "\n## ")
 	_, removed, _ := strings.Cut(newest, removedHeading)
 	removed, _, _ = strings.Cut(removed, "\n**")
-	return wordsOf(strings.Join(codeSpan.FindAllString(removed, -1), " "))
+	for _, match := range removedCommand.FindAllStringSubmatch(removed, -1) {
+		commands = append(commands, match[1])
+	}
+	return wordsOf(strings.Join(codeSpan.FindAllString(removed, -1), " ")), commands
 }
 
 // shownNames returns the words of the user docs: the README, and the manual without its pages for developers.

@@ -96,10 +96,15 @@ func (k Kind) Missing(t testing.TB, promised, have []string) []string {
 	return slices.DeleteFunc(k.Unlisted(changelog, promised), func(entry string) bool { return there[entry] })
 }
 
-// Unlisted returns the entries that a changelog does not list as removed.
+// Unlisted returns the entries that a changelog does not list as removed. A removed command, written
+// as `shoal ctl ...`, takes its subcommands, flags and answers with it.
 func (k Kind) Unlisted(changelog []byte, entries []string) []string {
-	removed := removedNames(changelog)
-	return slices.DeleteFunc(slices.Clone(entries), func(entry string) bool { return removed[k.nameOf(entry)] })
+	names, commands := removals(changelog)
+	return slices.DeleteFunc(slices.Clone(entries), func(entry string) bool {
+		line := "shoal " + strings.TrimPrefix(entry, "shoal ") + " " // the entries of answers omit the program
+		return names[k.nameOf(entry)] ||
+			slices.ContainsFunc(commands, func(command string) bool { return strings.HasPrefix(line, command+" ") })
+	})
 }
 
 // write replaces a list with the entries that the user docs show.

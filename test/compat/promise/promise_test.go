@@ -47,6 +47,13 @@ func TestOnlyTheNewestRemovalsExcuseABreak(t *testing.T) {
 	require.Equal(t, []string{promised[0], promised[2]}, Command.Missing(t, promised, nil))
 }
 
+func TestARemovedCommandExcusesOnlyItsOwnEntries(t *testing.T) {
+	changelog := []byte("# Changelog\n\n## 2\n\n**Removed**\n\n- `shoal ctl old`: use `shoal ctl new`.\n")
+	kept := []string{"shoal ctl new show", "shoal ctl older show"}
+	require.Equal(t, kept, Command.Unlisted(changelog, append([]string{"shoal ctl old show --help bool"}, kept...)))
+	require.Empty(t, Field.Unlisted(changelog, []string{"ctl old show: [].name string"}))
+}
+
 func TestOnlyAListedBreakOfAGoPackageIsAccepted(t *testing.T) {
 	changelog := "# Changelog\n\n## 2\n\n**New**\n\n- `Open`\n\n**Removed**\n\n- `spool.Options.Age` and\n" +
 		"  `DB.GetMany`: use Scan.\n\n**Fixed**\n\n- `Put`\n\n## 1\n\n**Removed**\n\n- `Close`\n"

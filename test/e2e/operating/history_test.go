@@ -133,15 +133,17 @@ func TestDashboardShowsWhatHappened(t *testing.T) {
 func storeAt(t *testing.T, c *process.Cluster, address string) uint64 {
 	var overview struct {
 		Stores []struct {
-			ID      uint64
-			Address string
+			Store struct {
+				ID      uint64
+				Address string
+			}
 		}
 	}
 	require.Eventually(t, func() bool { return c.Get("http://"+c.PD()+"/dashboard/api/overview", &overview) },
 		patience, poll)
 	for _, s := range overview.Stores {
-		if s.Address == address {
-			return s.ID
+		if s.Store.Address == address {
+			return s.Store.ID
 		}
 	}
 	require.FailNow(t, "no store has the address", address)

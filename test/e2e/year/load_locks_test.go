@@ -34,7 +34,6 @@ type contender struct {
 	safeUntil time.Time
 }
 
-// startLocks needs a finished upgrade.
 func (y *year) startLocks() {
 	y.await("the gateway to offer leases", func() error {
 		a, err := send(y.t.Context(), y.admin, http.MethodPost, y.web.url+"/leases", `{"ttl":"2s"}`)
