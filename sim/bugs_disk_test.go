@@ -4,12 +4,12 @@ package sim
 var diskBugs = []bug{
 	{
 		name: "commit-waits-for-room", pitfall: "full disks", file: "kv/raftstore/machine/op_write.go",
-		old:    `m.checkRoom(p, &pr.Part, pr.AllowedOn)`,
-		broken: `m.checkRoom(p, &pr.Part, 0)`,
+		old:    `ps.checkRoom(p, &pr.Part, pr.AllowedOn)`,
+		broken: `ps.checkRoom(p, &pr.Part, 0)`,
 	},
 	{
-		name: "needed-entries-wait-for-room", pitfall: "full disks", file: "kv/raftstore/machine/op_diskfull.go",
-		old:    `if !needed || size > m.reserve {`,
+		name: "needed-entries-wait-for-room", pitfall: "full disks", file: "kv/raftstore/machine/diskbudget/diskbudget.go",
+		old:    `if !needed || size > b.reserve {`,
 		broken: `if size > 0 {`,
 	},
 	{
@@ -34,8 +34,8 @@ var diskBugs = []bug{
 	},
 	{
 		name: "log-kept-for-full-stores", pitfall: "full disks", file: "kv/raftstore/machine/op_compact.go",
-		old:    `if pr.PendingSnapshot == 0 && m.smallerThanLog(p, id, has) {`,
-		broken: `if pr.PendingSnapshot == 0 && m.smallerThanLog(p, id, has) && id == 0 {`,
+		old:    `if pr.PendingSnapshot == 0 && co.smallerThanLog(p, id, has) {`,
+		broken: `if pr.PendingSnapshot == 0 && co.smallerThanLog(p, id, has) && id == 0 {`,
 	},
 	{
 		name: "log-not-always-synced", pitfall: "S22", file: "kv/raftstore/segmentlog/log.go",

@@ -4,8 +4,8 @@ package sim
 var keyspaceBugs = []bug{
 	{
 		name: "merge-across-a-keyspace", pitfall: "keyspaces", file: "kv/raftstore/machine/op_merge.go",
-		old:    `if err == nil && m.cluster.Data == registration.KeyspaceData {`,
-		broken: `if err == nil && m.cluster.Data == registration.KeyspaceData && false {`,
+		old:    `if err == nil && mg.cluster.Data == registration.KeyspaceData {`,
+		broken: `if err == nil && mg.cluster.Data == registration.KeyspaceData && false {`,
 	},
 	{
 		name: "raw-value-without-its-flags", pitfall: "keyspaces", file: "kv/rawkv/values.go",

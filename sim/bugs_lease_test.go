@@ -81,7 +81,7 @@ var leaseBugs = []bug{
 	},
 	{
 		name: "bundle-holds-from-the-last-tick", pitfall: "R11", file: "kv/raftstore/machine/bundles.go",
-		old: `	m.setTime(p)
+		old: `	p.setTime(bs.now)
 	response, ok`,
 		broken: `	response, ok`,
 	},
@@ -117,8 +117,8 @@ var leaseBugs = []bug{
 	},
 	{
 		name: "pair-lease-from-the-grant", pitfall: "R17", file: "kv/raftstore/machine/bundles.go",
-		old:    `	lease := m.leases.Accept(`,
-		broken: "\tbundle.Grant.SentAt = uint64(m.now)\n\tlease := m.leases.Accept(",
+		old:    `	lease := bs.leases.accept(`,
+		broken: "\tbundle.Grant.SentAt = uint64(bs.now)\n\tlease := bs.leases.accept(",
 	},
 	{
 		name: "pair-lease-kept-through-transfer", pitfall: "R17", file: "kv/raftstore/machine/pair_lease.go",
@@ -137,7 +137,7 @@ var leaseBugs = []bug{
 	},
 	{
 		name: "pair-lease-kept-through-a-reload", pitfall: "R17", file: "kv/raftstore/machine/op_reload.go",
-		old:    `m.holds.EndAll()`,
+		old:    `m.leases.endHolds()`,
 		broken: `_ = old`,
 	},
 	{

@@ -13,13 +13,13 @@ var lazyApplyBugs = []bug{
 	},
 	{
 		name: "delayed-entries-wait-for-ever", pitfall: "S1", file: "kv/raftstore/machine/lazy_apply.go",
-		old:    `due := l.since + m.cfg.ApplyDelay; m.now < due &&`,
-		broken: `due := m.now + m.cfg.ApplyDelay; m.now < due &&`,
+		old:    `due := l.since + l.cfg.ApplyDelay; l.now < due &&`,
+		broken: `due := l.now + l.cfg.ApplyDelay; l.now < due &&`,
 	},
 	{
 		name: "delayed-entries-overtaken", pitfall: "S1", file: "kv/raftstore/machine/lazy_apply.go",
-		old:    "func (m *RaftMachine) toApply(p *peer, task apply.Work) {\n	m.applyNow(p)\n",
-		broken: "func (m *RaftMachine) toApply(p *peer, task apply.Work) {\n",
+		old:    "func (l *lazyApply) submit(p *peer, task apply.Work) {\n	l.applyNow(p)\n",
+		broken: "func (l *lazyApply) submit(p *peer, task apply.Work) {\n",
 	},
 	{
 		name: "first-write-to-a-key-wins", pitfall: "S1", file: "kv/raftstore/machine/apply/sorted_batch.go",
@@ -32,13 +32,13 @@ var lazyApplyBugs = []bug{
 var memoryBugs = []bug{
 	{
 		name: "slow-follower-takes-in-all", pitfall: "S23, R16", file: "kv/raftstore/machine/memory.go",
-		old:    `m.overBudget() && p.applied.Index < log.Committed()`,
-		broken: `m.overBudget() && p.applied.Index > log.Committed()`,
+		old:    `em.overBudget() && p.applied.Index < log.Committed()`,
+		broken: `em.overBudget() && p.applied.Index > log.Committed()`,
 	},
 	{
 		name: "uncommitted-entries-close-the-budget", pitfall: "S23, R1", file: "kv/raftstore/machine/memory.go",
-		old:    `m.overBudget() && p.applied.Index < log.Committed()`,
-		broken: `m.overBudget() && p.applied.Index < log.LastIndex()`,
+		old:    `em.overBudget() && p.applied.Index < log.Committed()`,
+		broken: `em.overBudget() && p.applied.Index < log.LastIndex()`,
 	},
 	{
 		name: "entries-kept-for-nobody", pitfall: "R16", file: "raft/memory.go",

@@ -6,7 +6,7 @@ var pitfallBugs = []bug{
 	// Elections and leadership.
 	{
 		name: "transfer-to-a-peer-that-is-down", pitfall: "R7", file: "kv/raftstore/machine/op_transfer.go",
-		old:    `	case !m.answers(p, q):`,
+		old:    `	case !p.answers(ho.round, q):`,
 		broken: `	case false:`,
 	},
 	{
@@ -62,13 +62,13 @@ var pitfallBugs = []bug{
 	// Reads.
 	{
 		name: "replica-reads-what-it-has", pitfall: "R8, R10", file: "kv/raftstore/machine/op_read.go",
-		old:    `	b.id, b.lastRequestAt = m.nextRead, p.ticks`,
-		broken: "\tb.id, b.lastRequestAt = m.nextRead, p.ticks\n\tif !p.isLeader() {\n\t\tb.index = max(p.applied.Index, 1)\n\t}",
+		old:    `	b.id, b.lastRequestAt = rd.nextRead, p.ticks`,
+		broken: "\tb.id, b.lastRequestAt = rd.nextRead, p.ticks\n\tif !p.isLeader() {\n\t\tb.index = max(p.applied.Index, 1)\n\t}",
 	},
 	{
 		name: "read-index-through-a-split", pitfall: "S14", file: "kv/raftstore/machine/op_read.go",
-		old:    "	if r.Version != p.region.RegionEpoch.Version {\n		m.refuse",
-		broken: "	if r.Version > p.region.RegionEpoch.Version {\n		m.refuse",
+		old:    "	if r.Version != p.region.RegionEpoch.Version {\n		rd.refuse",
+		broken: "	if r.Version > p.region.RegionEpoch.Version {\n		rd.refuse",
 		also: &bug{
 			file:   "kv/raftstore/machine/view.go",
 			old:    "	return v.CheckVersion(before.Region.GetRegionEpoch().GetVersion())\n",

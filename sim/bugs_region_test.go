@@ -223,8 +223,8 @@ var regionBugs = []bug{
 	},
 	{
 		name: "wrong-replica-stays", pitfall: "S27", file: "kv/raftstore/machine/op_heal.go",
-		old: `	m.reportHealing(p, consistency.Rebuilding, v.Keys)`,
-		broken: `	if m.releasePermit(p); p.id > 0 {
+		old: `	rp.reportHealing(p, consistency.Rebuilding, v.Keys)`,
+		broken: `	if rp.releasePermit(p); p.id > 0 {
 		return
 	}`,
 	},

@@ -144,7 +144,7 @@ var bugs = []bug{
 		broken: `		if e.Index == at.Index {`,
 		also: &bug{
 			file:   "kv/raftstore/machine/op_write.go",
-			old:    "	for _, e := range p.proposals.pending {\n		m.batch.decided(&e)\n		for _, done := range e.Done {\n			m.reply(done, region.ErrUndetermined)\n		}\n	}\n	p.proposals.pending = nil\n",
+			old:    "	for _, e := range p.proposals.pending {\n		ps.batch.decided(&e)\n		for _, done := range e.Done {\n			ps.reply(done, region.ErrUndetermined)\n		}\n	}\n	p.proposals.pending = nil\n",
 			broken: "",
 		},
 	},
@@ -155,21 +155,21 @@ var bugs = []bug{
 	},
 	{
 		name: "acknowledged-when-proposed", pitfall: "S25", file: "kv/raftstore/machine/op_write.go",
-		old:    `		m.pend(p, p.proposals.take(n), m.batch.join(p))`,
-		broken: "		for _, done := range p.proposals.take(n) {\n			m.reply(done, nil)\n		}\n		m.pend(p, nil, m.batch.join(p))",
+		old:    `		ps.pend(p, p.proposals.take(n), ps.batch.join(p))`,
+		broken: "		for _, done := range p.proposals.take(n) {\n			ps.reply(done, nil)\n		}\n		ps.pend(p, nil, ps.batch.join(p))",
 	},
 	{
 		name: "undetermined-called-rejected", pitfall: "S25", file: "kv/raftstore/machine/op_write.go",
-		old:    `			m.reply(done, region.ErrUndetermined)`,
-		broken: `			m.reply(done, waiting)`,
+		old:    `			ps.reply(done, region.ErrUndetermined)`,
+		broken: `			ps.reply(done, waiting)`,
 	},
 	{
 		name: "overdue-write-proposed", pitfall: "S25", file: "kv/raftstore/machine/op_write.go",
-		old:    "		if m.rejectOverdue(pr) ||",
-		broken: "		if m.rejectOverdue(pr) && p == nil ||",
+		old:    "return ps.rejectOverdue(pr) ||",
+		broken: "return ps.rejectOverdue(pr) && p == nil ||",
 		also: &bug{
 			file:   "kv/raftstore/machine/op_write.go",
-			old:    "		for n < len(w.queue) && m.rejectOverdue(w.queue[n]) {\n",
+			old:    "		for n < len(w.queue) && ps.rejectOverdue(w.queue[n]) {\n",
 			broken: "		for n < len(w.queue) && p == nil {\n",
 		},
 	},
@@ -180,8 +180,8 @@ var bugs = []bug{
 	},
 	{
 		name: "log-compacted-before-the-state-is-synced", pitfall: "S15", file: "kv/raftstore/machine/op_compact.go",
-		old:    `m.effects.Jobs = append(m.effects.Jobs, SyncState{RegionID: p.regionID, PeerID: p.id, CompactTo: at.Index + 1})`,
-		broken: `m.handleStateSynced(StateSynced{RegionID: p.regionID, PeerID: p.id, CompactTo: at.Index + 1})`,
+		old:    `co.run(SyncState{RegionID: p.regionID, PeerID: p.id, CompactTo: at.Index + 1})`,
+		broken: `co.handleStateSynced(StateSynced{RegionID: p.regionID, PeerID: p.id, CompactTo: at.Index + 1})`,
 	},
 	// Snapshots.
 	{
@@ -191,8 +191,8 @@ var bugs = []bug{
 	},
 	{
 		name: "snapshot-acknowledged-before-it-is-installed", pitfall: "S2", file: "kv/raftstore/machine/op_snapshot.go",
-		old:    `p.snap.after = m.envelopes(p, nil, rd.PersistedMessages)`,
-		broken: `m.effects.Send = m.envelopes(p, m.effects.Send, rd.PersistedMessages)`,
+		old:    `p.persist.base+rd.Number, after`,
+		broken: "p.persist.base+rd.Number, nil\n\tsn.effects.Send = append(sn.effects.Send, after...)",
 	},
 	{
 		name: "no-install-marker", pitfall: "S2", file: "kv/raftstore/machine/apply/machine.go",

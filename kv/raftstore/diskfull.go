@@ -11,7 +11,7 @@ import (
 func (r *Router) Full() bool { return r.diskFull.Load() }
 
 // SetDisk sets how full the store's disk is, and how much may still be written to it. From AlmostFull on, the
-// store accepts no writes that add data (machine/op_diskfull.go). The scheduler learns of a change at once.
+// store accepts no writes that add data (package diskbudget). The scheduler learns of a change at once.
 // SetDisk must be called several times a second.
 func (s *Store) SetDisk(u disk_usage.DiskUsage, b diskspace.Budget) {
 	s.opts.Disk.Snapshots.SetRoom(b.Snapshots())

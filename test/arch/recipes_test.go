@@ -35,7 +35,7 @@ func TestNoCaseIsMissing(t *testing.T) {
 		{kinds, "kv/raftstore/entry/kind.go", "name"},
 		{kinds, machine + "rules/epoch.go", "EpochRuleOf"},
 		{kinds, machine + "apply/applier.go", "applyPart"},
-		{kinds, machine + "op_diskfull.go", "addsData"},
+		{kinds, machine + "diskbudget/diskbudget.go", "addsData"},
 		{typesWith(t, "isAdminOp", machine+"*.go"), machine + "admin.go", "dispatchAdmin"},
 		{typesWith(t, "IsMail", machine+"*.go", machine+"apply/*.go"), machine + "*_machine.go", "handle Handle"},
 	} {

@@ -94,7 +94,7 @@ func (g *mesh) send(msgs []*raft_serverpb.RaftMessage) {
 
 func (g *mesh) leader(b *testing.B, id uint64) int {
 	for i, m := range g.machines {
-		if m.peers[id].isLeader() {
+		if m.peers.find(id).isLeader() {
 			return i
 		}
 	}

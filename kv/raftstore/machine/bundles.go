@@ -4,6 +4,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/diskbudget"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/pairlease"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 	"github.com/shoal-kv/shoal/proto/region"
@@ -19,8 +20,13 @@ import (
 // lost bundle is no more than lost heartbeats. Bundles also carry the requests and grants of pair leases
 // (pair_lease.go).
 
-// bundles are the bundles of heartbeats that the current round sends.
+// bundles collects the heartbeats that the current round sends, and answers those of other stores.
 type bundles struct {
+	*round
+	peers  *roster
+	disks  *diskbudget.Budget
+	leases *pairLeases
+
 	byStore map[uint64]*pendingBundle
 	// receivers are the stores whose bundles have been used in this round, in the order of their first use.
 	receivers []uint64
@@ -33,107 +39,102 @@ type pendingBundle struct {
 }
 
 // tickNode passes a tick to a peer's raft node.
-func (m *RaftMachine) tickNode(p *peer) {
-	if !m.cfg.Bundles {
+func (bs *bundles) tickNode(p *peer) {
+	if !bs.cfg.Bundles {
 		p.node.Tick()
 		return
 	}
 	p.node.TickBundled(func(h raft.Heartbeat) {
 		if to := p.members.find(p.region, h.To); to != nil {
-			b := m.bundleFor(to.StoreId)
+			b := bs.bundleFor(to.StoreId)
 			b.heartbeats = append(b.heartbeats, storemsg.Heartbeat{RegionID: p.regionID, Heartbeat: h})
 		}
 	})
 }
 
 // bundleFor makes the round send a bundle to a store, and returns it with room for another heartbeat.
-func (m *RaftMachine) bundleFor(storeID uint64) *pendingBundle {
-	b := m.bundles.byStore[storeID]
+func (bs *bundles) bundleFor(storeID uint64) *pendingBundle {
+	b := bs.byStore[storeID]
 	if b == nil {
 		b = new(pendingBundle)
-		m.bundles.byStore[storeID] = b
+		bs.byStore[storeID] = b
 	}
 	if !b.listed {
 		b.listed = true
-		m.bundles.receivers = append(m.bundles.receivers, storeID)
+		bs.receivers = append(bs.receivers, storeID)
 	}
 	if len(b.heartbeats) == storemsg.MaxBundle {
-		m.sendHeartbeats(storeID, b)
+		bs.sendHeartbeats(storeID, b)
 	}
 	return b
 }
 
+// includeStore makes the round send a bundle to a store, even one without heartbeats.
+func (bs *bundles) includeStore(storeID uint64) { bs.bundleFor(storeID) }
+
 // sendBundles must precede the processing of the round's peers. A follower that received the request to
 // hibernate before the heartbeat of the same tick would wake again at once.
-func (m *RaftMachine) sendBundles() {
-	for _, storeID := range m.bundles.receivers {
-		b := m.bundles.byStore[storeID]
-		m.sendHeartbeats(storeID, b)
+func (bs *bundles) sendBundles() {
+	for _, storeID := range bs.receivers {
+		b := bs.byStore[storeID]
+		bs.sendHeartbeats(storeID, b)
 		b.listed = false
 	}
-	m.bundles.receivers = m.bundles.receivers[:0]
+	bs.receivers = bs.receivers[:0]
 }
 
-func (m *RaftMachine) sendHeartbeats(storeID uint64, pending *pendingBundle) {
-	b := storemsg.Bundle{Heartbeats: pending.heartbeats}
-	if m.cfg.hasPairLeases() {
-		b.Request = m.leases.Request(storeID, len(b.Heartbeats) > 0, m.now, m.ticks)
-	}
-	m.sendBundle(storeID, b)
+func (bs *bundles) sendHeartbeats(storeID uint64, pending *pendingBundle) {
+	request := bs.leases.request(storeID, len(pending.heartbeats) > 0)
+	bs.sendBundle(storeID, storemsg.Bundle{Heartbeats: pending.heartbeats, Request: request})
 	pending.heartbeats = pending.heartbeats[:0]
 }
 
-func (m *RaftMachine) sendBundle(storeID uint64, b storemsg.Bundle) {
+func (bs *bundles) sendBundle(storeID uint64, b storemsg.Bundle) {
 	msg := &raft_serverpb.RaftMessage{
-		FromPeer: &metapb.Peer{StoreId: m.cfg.StoreID}, ToPeer: &metapb.Peer{StoreId: storeID},
-		DiskUsage: m.fullDisks[m.cfg.StoreID],
+		FromPeer: &metapb.Peer{StoreId: bs.cfg.StoreID}, ToPeer: &metapb.Peer{StoreId: storeID},
+		DiskUsage: bs.disks.Usage(bs.cfg.StoreID),
 	}
-	b.Worker = m.cfg.Worker
+	b.Worker = bs.cfg.Worker
 	b.Put(msg)
-	m.effects.Send = append(m.effects.Send, msg)
+	bs.send(msg)
 }
 
 // handleBundle handles the parts of a bundle that belong to this machine's regions. Every raft machine of the
 // store receives the whole bundle.
-func (m *RaftMachine) handleBundle(msg *raft_serverpb.RaftMessage) {
+func (bs *bundles) handleBundle(msg *raft_serverpb.RaftMessage) {
 	own, _ := storemsg.Decode(msg)
 	bundle, _ := own.(storemsg.Bundle)
 	sender := pairlease.Party{StoreID: msg.FromPeer.GetStoreId(), Worker: bundle.Worker}
-	m.answerBundle(sender, &bundle)
-	lease := m.leases.Accept(sender, bundle.Grant, m.cfg.LeaseDuration)
+	bs.answerBundle(sender, &bundle)
+	lease := bs.leases.accept(sender, bundle.Grant)
 	for _, h := range bundle.Responses {
 		// A late response does not wake a leader.
-		if p := m.peers[h.RegionID]; p != nil && p.acceptsBundles(h.From, sender.StoreID) && !p.hibernation.asleep {
-			m.stepHeartbeatResponse(p, h.HeartbeatResponse, lease)
+		if p := bs.peers.find(h.RegionID); p != nil && p.acceptsBundles(h.From, sender.StoreID) && !p.hibernation.asleep {
+			bs.stepHeartbeatResponse(p, h.HeartbeatResponse, lease)
 		}
 	}
 }
 
 // answerBundle answers each bundle separately, because a grant covers all responses that travel with it.
-func (m *RaftMachine) answerBundle(sender pairlease.Party, bundle *storemsg.Bundle) {
-	var hold *pairlease.Hold
-	var grant storemsg.LeaseGrant
-	if bundle.Request.Session != 0 && m.cfg.hasPairLeases() {
-		hold, grant = m.holds.Grant(sender, bundle.Request, m.now, m.ticks)
-		m.effects.Grants++
-	}
+func (bs *bundles) answerBundle(sender pairlease.Party, bundle *storemsg.Bundle) {
+	hold, grant := bs.leases.grant(sender, bundle.Request)
 	responses := make([]storemsg.HeartbeatResponse, 0, len(bundle.Heartbeats))
 	for _, h := range bundle.Heartbeats {
-		p := m.peers[h.RegionID]
+		p := bs.peers.find(h.RegionID)
 		if p == nil || !p.acceptsBundles(h.From, sender.StoreID) {
 			continue
 		}
-		response, ok := m.stepHeartbeat(p, h.Heartbeat)
+		response, ok := bs.stepHeartbeat(p, h.Heartbeat)
 		if !ok {
 			continue
 		}
 		responses = append(responses, storemsg.HeartbeatResponse{RegionID: p.regionID, HeartbeatResponse: response})
 		if hold != nil {
-			p.contact.cover = hold.Cover(h.Term, m.now)
+			p.contact.cover = hold.Cover(h.Term, bs.now)
 		}
 	}
 	if hold != nil || len(responses) > 0 {
-		m.sendBundle(sender.StoreID, storemsg.Bundle{Responses: responses, Grant: grant})
+		bs.sendBundle(sender.StoreID, storemsg.Bundle{Responses: responses, Grant: grant})
 	}
 }
 
@@ -148,8 +149,8 @@ func (p *peer) acceptsBundles(from, storeID uint64) bool {
 	return member != nil && member.StoreId == storeID
 }
 
-func (m *RaftMachine) stepHeartbeat(p *peer, h raft.Heartbeat) (raft.HeartbeatResponse, bool) {
-	m.setTime(p)
+func (bs *bundles) stepHeartbeat(p *peer, h raft.Heartbeat) (raft.HeartbeatResponse, bool) {
+	p.setTime(bs.now)
 	response, ok := p.node.StepHeartbeat(h)
 	if !ok {
 		return response, false
@@ -157,14 +158,14 @@ func (m *RaftMachine) stepHeartbeat(p *peer, h raft.Heartbeat) (raft.HeartbeatRe
 	p.noteLeaderSeen()
 	p.members.noteHeard(h.From, p.ticks)
 	if p.hibernation.asleep || p.node.HasReady() {
-		m.markDirty(p)
+		bs.peers.markDirty(p)
 	}
 	p.hibernation.callLeader = false
 	return response, true
 }
 
-func (m *RaftMachine) stepHeartbeatResponse(p *peer, h raft.HeartbeatResponse, lease *pairlease.Lease) {
-	m.setTime(p)
+func (bs *bundles) stepHeartbeatResponse(p *peer, h raft.HeartbeatResponse, lease *pairlease.Lease) {
+	p.setTime(bs.now)
 	accepted := p.node.StepHeartbeatResponse(h)
 	if !accepted {
 		return
@@ -173,5 +174,19 @@ func (m *RaftMachine) stepHeartbeatResponse(p *peer, h raft.HeartbeatResponse, l
 		p.extendLease(h, lease)
 	}
 	p.members.noteHeard(h.From, p.ticks)
-	m.listIfBusy(p)
+	bs.listIfBusy(p)
+}
+
+// listIfBusy follows a tick, or a response to a bundled heartbeat. It adds the peer to this round's list only
+// if the peer has work, which most peers of a large store do not. Otherwise only the peer's view can be
+// outdated: its lease may have become longer, or publish has postponed the indexes of the log.
+func (bs *bundles) listIfBusy(p *peer) {
+	switch {
+	case p.dirty:
+	case p.needsProcessing():
+		bs.peers.list(p)
+	case p.published.postponed, p.leading.extension != p.view.extension,
+		p.isLeader() && p.leaseEnd() != p.view.LeaseEnd:
+		p.publish(bs.round, bs.leases)
+	}
 }

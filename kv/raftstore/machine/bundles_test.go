@@ -130,7 +130,7 @@ func TestTheNextTickPublishesPostponedIndexes(t *testing.T) {
 		stores.exchange()
 	}
 	for _, g := range stores {
-		p := g.raft.peers[1]
+		p := g.raft.peers.find(1)
 		require.NotEqual(t, p.logStatus(), g.views[1].Log)
 		g.run(Tick{})
 		require.Equal(t, p.logStatus(), g.views[1].Log)
@@ -163,13 +163,13 @@ func TestWhichPeersIgnoreBundles(t *testing.T) {
 	} {
 		stores := newTrio(t, 1)
 		leader := stores.leaderOf(1)
-		leader.raft.markDirty(leader.raft.peers[1])
+		leader.raft.peers.markDirty(leader.raft.peers.find(1))
 		leader.run(Resend{})
-		leader.raft.peers[1].node.AdvanceHeartbeat(2)
+		leader.raft.peers.find(1).node.AdvanceHeartbeat(2)
 		leader.run(Tick{})
 		bundle := leader.sent[0]
 		follower := stores[bundle.ToPeer.StoreId-1].raft
-		change(follower.peers[1], bundle)
+		change(follower.peers.find(1), bundle)
 		responses := follower.Handle([]Mail{Step{bundle}}, leader.now).Send
 		own, err := storemsg.Decode(responses[0])
 		require.NoError(t, err)
@@ -183,9 +183,9 @@ func TestABundleReportsAFullDisk(t *testing.T) {
 	leader := stores.leaderOf(1)
 	id := leader.raft.cfg.StoreID%3 + 1
 	for _, usage := range []disk_usage.DiskUsage{disk_usage.DiskUsage_AlreadyFull, disk_usage.DiskUsage_Normal} {
-		stores[id-1].raft.fullDisks.set(id, usage)
+		stores[id-1].raft.disks.SetUsage(id, usage)
 		stores.ticks(2)
-		require.Equal(t, usage, leader.raft.fullDisks[id])
+		require.Equal(t, usage, leader.raft.disks.Usage(id))
 	}
 }
 
@@ -193,10 +193,10 @@ func TestALargeBundleIsSplit(t *testing.T) {
 	m := newRig(t, threeRegion()).raft
 	m.effects = new(Effects)
 	for range 2*storemsg.MaxBundle + 1 {
-		b := m.bundleFor(2)
+		b := m.bundles.bundleFor(2)
 		b.heartbeats = append(b.heartbeats, storemsg.Heartbeat{})
 	}
-	m.sendBundles()
+	m.bundles.sendBundles()
 	var sizes []int
 	for _, msg := range m.effects.Send {
 		own, err := storemsg.Decode(msg)

@@ -14,22 +14,16 @@ import "github.com/pingcap/kvproto/pkg/metapb"
 // A paused store stays reachable until the queue of its messages overflows. So the timeouts stay random, and
 // the store keeps some of its leaders after a short pause.
 
-// isUnreachable reports whether the transport has lost messages to a store in the last two election timeouts.
-func (m *RaftMachine) isUnreachable(storeID uint64) bool {
-	at, found := m.unreachableAt[storeID]
-	return found && m.ticks-at <= 2*uint64(m.cfg.ElectionTicks)
-}
-
 // orderCampaign sets a follower's election timeout if its leader's store is unreachable. Call it only after a
 // second sign of a failure: the leader's silence, or another follower's campaign. Raft keeps the timeout for
 // the whole term, so otherwise one broken connection would shorten the timeouts under a living leader.
-func (m *RaftMachine) orderCampaign(p *peer) {
-	if !m.isUnreachable(p.leader().GetStoreId()) {
+func (n *neighbours) orderCampaign(p *peer) {
+	if !n.isUnreachable(p.leader().GetStoreId()) {
 		return
 	}
 	place, voters := -1, 0
 	for _, q := range p.region.Peers {
-		if m.isUnreachable(q.StoreId) || q.Role == metapb.PeerRole_Learner {
+		if n.isUnreachable(q.StoreId) || q.Role == metapb.PeerRole_Learner {
 			continue
 		}
 		if q.Id == p.id {
@@ -43,10 +37,10 @@ func (m *RaftMachine) orderCampaign(p *peer) {
 	// Region IDs often rise in constant steps, so the ID itself could choose the same store for all regions.
 	hash := int(p.regionID * 0x9E3779B97F4A7C15 >> 40)
 	if rank := (place + hash) % voters; rank > 0 {
-		p.node.SetCampaignDelay(m.cfg.ElectionTicks/2 + rank)
+		p.node.SetCampaignDelay(n.cfg.ElectionTicks/2 + rank)
 		return
 	}
 	// The other voters ignore a campaign while they hold their votes, and their stores tick at other moments.
 	// So the delay is at least one tick. The hash spreads the elections over a few ticks.
-	p.node.SetCampaignDelay(1 + hash/voters%max(m.cfg.ElectionTicks/3, 1))
+	p.node.SetCampaignDelay(1 + hash/voters%max(n.cfg.ElectionTicks/3, 1))
 }

@@ -30,7 +30,7 @@ func (stores trio) tickWithout(lost uint64) {
 }
 
 func (g *rig) countLeaders() (n int) {
-	for _, p := range g.raft.peers {
+	for _, p := range g.raft.peers.byRegion {
 		if p.isLeader() {
 			n++
 		}
@@ -94,7 +94,7 @@ func TestWhenAHibernatingFollowerGrantsAPreVote(t *testing.T) {
 	}{{20, true, true}, {20, false, false}, {3, true, false}} {
 		stores := newTrio(t, 1)
 		g := stores.followerAfterHeartbeat()
-		g.raft.hibernate(g.raft.peers[1])
+		g.raft.hibernator.hibernate(g.raft.peers.find(1))
 		for range c.slept {
 			g.now += 100
 			g.run(Tick{})

@@ -21,8 +21,8 @@ type succession struct {
 }
 
 // expectElection makes requests wait on this peer while it campaigns, at most for an election timeout.
-func (m *RaftMachine) expectElection(p *peer) {
-	p.succession.until = p.ticks + uint64(m.cfg.ElectionTicks)
+func (p *peer) expectElection(r *round) {
+	p.succession.until = p.ticks + uint64(r.cfg.ElectionTicks)
 }
 
 // electing reports whether requests wait for the end of this peer's campaign.
@@ -33,9 +33,9 @@ func (p *peer) electing() bool {
 
 // noteTransfer records a transfer that may start or end this peer's leadership, before raft handles the
 // message.
-func (m *RaftMachine) noteTransfer(p *peer, msg *eraftpb.Message) {
+func (p *peer) noteTransfer(r *round, msg *eraftpb.Message) {
 	if msg.MsgType == eraftpb.MessageType_MsgTimeoutNow {
-		m.expectElection(p)
+		p.expectElection(r)
 	}
 	if to := p.node.Raft.LeadTransferee(); to != raft.None && p.isLeader() {
 		p.succession.to, p.succession.term = to, p.term()

@@ -99,7 +99,7 @@ func TestRequestsDoNotWaitForVotesForEver(t *testing.T) {
 func TestClientsAreSentToTheTransferee(t *testing.T) {
 	g := newRig(t, threeRegion())
 	g.lead()
-	p := g.raft.peers[1]
+	p := g.raft.peers.find(1)
 	p.node.Raft.Prs[12].Committed = p.applied.Index
 	to := &metapb.Peer{Id: 12, StoreId: 2}
 	g.run(Admin{&AdminRequest{RegionID: 1, Op: TransferLeader{To: to}}})

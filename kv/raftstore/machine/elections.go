@@ -17,8 +17,8 @@ type Election struct {
 	Term uint64
 }
 
-func (m *RaftMachine) noteVote(p *peer, vote raft.VoteReport) {
-	m.effects.Elections = append(m.effects.Elections, Election{
+func (p *peer) noteVote(r *round, vote raft.VoteReport) {
+	r.effects.Elections = append(r.effects.Elections, Election{
 		RegionID: p.regionID, Vote: &vote, Candidate: p.members.find(p.region, vote.Candidate),
 	})
 }
@@ -26,7 +26,7 @@ func (m *RaftMachine) noteVote(p *peer, vote raft.VoteReport) {
 func (m *RaftMachine) noteRole(p *peer, s *raft.SoftState) {
 	if s != nil {
 		p.slow.toSkip = 0 // the number was computed for the former role or leader
-		m.releaseFormerFollowers(p, s.RaftState)
+		m.leases.releaseFormerFollowers(p, s.RaftState)
 		m.effects.Elections = append(m.effects.Elections, Election{RegionID: p.regionID, Role: s.RaftState, Term: p.term()})
 	}
 }

@@ -5,12 +5,14 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/disk_usage"
 	"github.com/pingcap/kvproto/pkg/eraftpb"
+	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/regionsize"
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
@@ -31,9 +33,9 @@ func TestShortLogIsCompactedOnAFullDisk(t *testing.T) {
 		{diskUsages{4: almostFull}, p.applied.Index},
 		{diskUsages{1: almostFull}, p.applied.Index},
 	} {
-		m.fullDisks = c.full
-		require.Equal(t, c.want, m.compactTarget(p), "%v", c.full)
-		m.considerHibernation(p, true)
+		setUsages(m, c.full)
+		require.Equal(t, c.want, m.logs.compactTarget(p), "%v", c.full)
+		m.hibernator.considerHibernation(p, true)
 		require.Equal(t, c.want == 0, p.hibernation.askPeers, "%v", c.full)
 	}
 }
@@ -45,24 +47,26 @@ func TestFullReplicaLearnsOfDeletes(t *testing.T) {
 	m.cfg.LogGC = LogGC{Ticks: 1000, Threshold: 100, Count: 1000, Bytes: 1 << 20}
 	has(m, p, 4, p.applied.Index)
 	grow(t, m, p, 20, 100)
-	m.fullDisks = diskUsages{4: alreadyFull}
-	p.size = sizeWatch{known: true, measured: sizes{bytes: 100_000}, version: p.region.RegionEpoch.Version}
+	setUsages(m, diskUsages{4: alreadyFull})
+	p.size.Forget(p.region.RegionEpoch.Version)
+	p.size.Estimate(regionsize.Size{Bytes: 100_000})
 	count := func(size uint64) {
-		p.size.applied.deletes++
-		m.handleMeasured(Measured{
-			Size: size, Task: MeasureRegion{RegionID: 1, PeerID: p.id, Region: p.region, applied: p.size.applied},
+		p.size.Add(regionsize.Writes{Deletes: 1})
+		applied, _ := p.size.Start()
+		m.splits.handleMeasured(Measured{
+			Size: size, Task: MeasureRegion{RegionID: 1, PeerID: p.id, Region: p.region, applied: applied},
 		})
 	}
 	count(98_000)
-	require.Zero(t, m.compactTarget(p), "the puts take more")
+	require.Zero(t, m.logs.compactTarget(p), "the puts take more")
 	count(96_000)
-	require.Equal(t, p.applied.Index, m.compactTarget(p))
+	require.Equal(t, p.applied.Index, m.logs.compactTarget(p))
 
 	has(m, p, 4, p.applied.Index)
 	reached := p.applied.Index
 	grow(t, m, p, 2, 100)
-	m.fullDisks = diskUsages{4: alreadyFull}
-	require.Equal(t, reached, m.compactTarget(p), "the replica has the deletes, so it only lacks puts")
+	setUsages(m, diskUsages{4: alreadyFull})
+	require.Equal(t, reached, m.logs.compactTarget(p), "the replica has the deletes, so it only lacks puts")
 }
 
 // A store that rejects snapshots is asked to use its reserve exactly if the others that answer are no quorum.
@@ -70,14 +74,14 @@ func TestSnapshotNeedsTheReserve(t *testing.T) {
 	for _, usage := range []disk_usage.DiskUsage{roomy, almostFull, alreadyFull} {
 		m, p := leading(t, false)
 		has(m, p, 3, p.applied.Index)
-		m.fullDisks.set(4, usage)
+		m.disks.SetUsage(4, usage)
 		snapshot := &raft_serverpb.RaftMessage{
 			ToPeer: region.FindPeer(p.region, 4), Message: &eraftpb.Message{MsgType: eraftpb.MessageType_MsgSnapshot},
 		}
-		require.False(t, m.needsReserve(p, snapshot))
+		require.False(t, needsReserve(m, p, snapshot))
 		p.ticks += uint64(m.cfg.ElectionTicks) + 1
 		p.members.noteHeard(4, p.ticks)
-		require.Equal(t, usage != roomy, m.needsReserve(p, snapshot), "the third store is silent")
+		require.Equal(t, usage != roomy, needsReserve(m, p, snapshot), "the third store is silent")
 	}
 }
 
@@ -85,7 +89,7 @@ func TestSnapshotNeedsTheReserve(t *testing.T) {
 // its unapplied entries will take. Deletes do not count.
 func TestFollowerCountsWhatItAccepts(t *testing.T) {
 	g := newRig(t, threeRegion())
-	log := g.raft.peers[1].node.Raft.RaftLog
+	log := g.raft.peers.find(1).node.Raft.RaftLog
 	offer := func(op entry.Op) (taken uint64) {
 		last := log.LastIndex()
 		msg := message(1, 12, 11, eraftpb.MessageType_MsgAppend, 1)
@@ -111,4 +115,17 @@ func TestFollowerCountsWhatItAccepts(t *testing.T) {
 	require.EqualValues(t, 20, offer(entry.Delete))
 	g.run(DiskUsage{})
 	require.EqualValues(t, 20, offer(entry.Put))
+}
+
+func needsReserve(m *RaftMachine, p *peer, msg *raft_serverpb.RaftMessage) bool {
+	return m.disks.NeedsReserve(p.region, p.id, func(q *metapb.Peer) bool { return p.answers(m.round, q) }, msg)
+}
+
+type diskUsages map[uint64]disk_usage.DiskUsage
+
+// setUsages sets the usages of the disks of stores 1 to 5.
+func setUsages(m *RaftMachine, usages diskUsages) {
+	for store := range uint64(5) {
+		m.disks.SetUsage(store+1, usages[store+1])
+	}
 }

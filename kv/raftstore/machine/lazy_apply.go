@@ -1,6 +1,8 @@
 package machine
 
 import (
+	"cmp"
+
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
@@ -20,11 +22,13 @@ import (
 //     leader must apply everything before it serves reads. A change feed waits for the writes of its region.
 //   - when the peer receives an entry that is not a plain write, because the new regions of a split wait
 //     until the split is applied.
-//   - when the peer has any other work for the apply machine (toApply), so that the order of the log remains.
+//   - when the peer has any other work for the apply machine (submit), so that the order of the log remains.
 //     This includes all entries that are not plain writes.
 //
 // All these entries are in the log. After a crash the next start applies them.
 type lazyApply struct {
+	*round
+
 	// peers have the delayed entries, whose size is bytes. since is the arrival of the first one.
 	peers []*peer
 	bytes int
@@ -35,15 +39,15 @@ type lazyApply struct {
 const lazyBytes = 1 << 20
 
 // mayApplyLater reports whether nothing waits for the peer's next writes.
-func (m *RaftMachine) mayApplyLater(p *peer) bool {
+func (l *lazyApply) mayApplyLater(p *peer) bool {
 	follows := p.node.Raft.State == raft.StateFollower && len(p.proposals.pending) == 0
-	return m.cfg.ApplyDelay > 0 && follows && !p.ending && !p.removed &&
-		len(p.reads.batches) == 0 && p.merge.catchUp <= p.applied.Index && p.observer == 0 && !m.stopped
+	return l.cfg.ApplyDelay > 0 && follows && !p.ending && !p.removed &&
+		len(p.reads.batches) == 0 && p.merge.catchUp <= p.applied.Index && p.observer == 0 && !l.stopped
 }
 
 // applyLater delays a follower's committed entries if they may wait. Otherwise it returns false.
-func (m *RaftMachine) applyLater(p *peer, entries []eraftpb.Entry) bool {
-	if !m.mayApplyLater(p) {
+func (l *lazyApply) applyLater(p *peer, entries []eraftpb.Entry) bool {
+	if !l.mayApplyLater(p) {
 		return false
 	}
 	for i := range entries {
@@ -51,15 +55,14 @@ func (m *RaftMachine) applyLater(p *peer, entries []eraftpb.Entry) bool {
 			return false
 		}
 	}
-	m.delay(p, entries)
+	l.delay(p, entries)
 	return true
 }
 
 // delay adds committed plain writes to the delayed entries.
-func (m *RaftMachine) delay(p *peer, entries []eraftpb.Entry) {
-	l := &m.lazy
+func (l *lazyApply) delay(p *peer, entries []eraftpb.Entry) {
 	if len(l.peers) == 0 {
-		l.since = m.now
+		l.since = l.now
 	}
 	if len(p.unapplied) == 0 {
 		l.peers = append(l.peers, p)
@@ -70,59 +73,52 @@ func (m *RaftMachine) delay(p *peer, entries []eraftpb.Entry) {
 	}
 }
 
-// toApply sends a peer's work to the apply machine, after the peer's delayed entries.
-func (m *RaftMachine) toApply(p *peer, task apply.Work) {
-	m.applyNow(p)
-	m.effects.Apply = append(m.effects.Apply, task)
+// submit sends a peer's work to the apply machine, after the peer's delayed entries. It fills in the
+// region's ID, and the peer's unless the work is for an earlier peer.
+func (l *lazyApply) submit(p *peer, task apply.Work) {
+	l.applyNow(p)
+	task.RegionID, task.PeerID = p.regionID, cmp.Or(task.PeerID, p.id)
+	l.effects.Apply = append(l.effects.Apply, task)
 }
 
 // applyBefore sends a peer's delayed entries if some of the received entries may not wait.
-func (m *RaftMachine) applyBefore(p *peer, received []eraftpb.Entry) {
+func (l *lazyApply) applyBefore(p *peer, received []eraftpb.Entry) {
 	if len(p.unapplied) == 0 {
 		return
 	}
 	for i := range received {
 		if !apply.IsPlainWrite(&received[i]) {
-			m.applyNow(p)
+			l.applyNow(p)
 			return
 		}
 	}
 }
 
 // applyNow sends a peer's delayed entries.
-func (m *RaftMachine) applyNow(p *peer) {
+func (l *lazyApply) applyNow(p *peer) {
 	if len(p.unapplied) > 0 {
-		m.effects.Apply = append(m.effects.Apply, apply.Work{RegionID: p.regionID, PeerID: p.id, Entries: p.unapplied})
+		l.effects.Apply = append(l.effects.Apply, apply.Work{RegionID: p.regionID, PeerID: p.id, Entries: p.unapplied})
 		p.unapplied = nil
 	}
 }
 
 // applyDue sends the delayed entries if they are due. Otherwise it requests a call of the machine for them.
-func (m *RaftMachine) applyDue() {
-	l := &m.lazy
+func (l *lazyApply) applyDue(overBudget bool) {
 	if len(l.peers) == 0 {
 		return
 	}
-	if due := l.since + m.cfg.ApplyDelay; m.now < due && l.bytes < lazyBytes && !m.overBudget() {
-		m.wakeAt(due)
+	if due := l.since + l.cfg.ApplyDelay; l.now < due && l.bytes < lazyBytes && !overBudget {
+		l.wakeAt(due)
 		return
 	}
-	m.applyAll()
+	l.applyAll()
 }
 
 // applyAll sends all delayed entries.
-func (m *RaftMachine) applyAll() {
-	l := &m.lazy
+func (l *lazyApply) applyAll() {
 	for _, p := range l.peers {
-		m.applyNow(p)
+		l.applyNow(p)
 	}
 	clear(l.peers)
-	*l = lazyApply{peers: l.peers[:0]}
-}
-
-// wakeAt requests a call of the machine at an Instant.
-func (m *RaftMachine) wakeAt(t Instant) {
-	if m.effects.Wake == 0 || t < m.effects.Wake {
-		m.effects.Wake = t
-	}
+	l.peers, l.bytes = l.peers[:0], 0
 }

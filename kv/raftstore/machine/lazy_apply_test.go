@@ -26,7 +26,7 @@ type lazyFollower struct {
 func newLazyFollower(t *testing.T) *lazyFollower {
 	g := newRig(t, threeRegion())
 	g.raft.cfg.ApplyDelay = testDelay
-	return &lazyFollower{g, g.raft.peers[1].log.last.Index}
+	return &lazyFollower{g, g.raft.peers.find(1).log.last.Index}
 }
 
 // receive delivers a committed entry from the leader.
@@ -37,8 +37,8 @@ func (f *lazyFollower) receive(data []byte) {
 		MsgType: eraftpb.MessageType_MsgAppend, From: 12, To: 11, Term: 6, Index: f.last - 1, LogTerm: 6, Commit: f.last,
 		Entries: []*eraftpb.Entry{{Index: f.last, Term: 6, Data: data}},
 	}
-	if f.last == f.raft.peers[1].log.start.Index+1 {
-		m.LogTerm = f.raft.peers[1].log.start.Term
+	if f.last == f.raft.peers.find(1).log.start.Index+1 {
+		m.LogTerm = f.raft.peers.find(1).log.start.Term
 	}
 	f.step(m)
 }
@@ -120,7 +120,7 @@ func TestDelayedWritesAreAppliedAtOnce(t *testing.T) {
 		},
 		"a campaign": func(f *lazyFollower) {
 			f.raft.cfg.ApplyDelay = 1 << 40
-			for f.raft.peers[1].node.Raft.State == raft.StateFollower {
+			for f.raft.peers.find(1).node.Raft.State == raft.StateFollower {
 				require.False(f.t, f.has("a"))
 				f.run(Tick{})
 			}

@@ -114,7 +114,7 @@ func TestUninitializedPeerIsReplaced(t *testing.T) {
 		RegionID: 7, PeerID: 30, State: vote,
 		First: message(7, 20, 30, eraftpb.MessageType_MsgHeartbeat, 2),
 	}}, 1)
-	require.Equal(t, uint64(20), m.peers[7].node.Raft.Vote, "a vote that was given before the restart is remembered")
+	require.Equal(t, uint64(20), m.peers.find(7).node.Raft.Vote, "a vote that was given before the restart is remembered")
 
 	round := m.Handle([]Mail{Step{message(7, 20, 31, eraftpb.MessageType_MsgHeartbeat, 4)}}, 2)
 	require.Len(t, round.Apply, 1)
@@ -130,7 +130,7 @@ func TestUninitializedPeerIsReplaced(t *testing.T) {
 	round = m.Handle([]Mail{LogDestroyed{7, 30}, apply.Cleared{RegionID: 7, PeerID: 30}}, 5)
 	require.Equal(t, peerDestroyed{RegionID: 7, PeerID: 30, Region: &metapb.Region{Id: 7}, State: vote},
 		round.Mail[0].Mail)
-	require.Empty(t, m.peers)
+	require.Empty(t, m.peers.byRegion)
 	late := m.Handle([]Mail{Persisted{7, 30, 3}, apply.Applied{RegionID: 7, PeerID: 30}, LogDestroyed{7, 30}}, 6)
 	require.Empty(t, late.Write, "completions of a peer that is gone are dropped")
 }
@@ -155,11 +155,11 @@ func loaded() Restored {
 func single(t *testing.T) (*RaftMachine, *peer) {
 	m, err := NewRaftMachine(testConfig(1), []Restored{loaded()})
 	require.NoError(t, err)
-	for now := Instant(1); !m.peers[1].isLeader() || m.peers[1].applied.Term != m.peers[1].term(); now++ {
+	for now := Instant(1); !m.peers.find(1).isLeader() || m.peers.find(1).applied.Term != m.peers.find(1).term(); now++ {
 		require.Less(t, now, Instant(100), "a group of one elects itself")
 		settle(m, m.Handle([]Mail{Tick{}}, now), now)
 	}
-	return m, m.peers[1]
+	return m, m.peers.find(1)
 }
 
 // settle replaces the shells: everything is immediately durable and applied.
@@ -209,7 +209,7 @@ func TestSnapshotTermMustStillRule(t *testing.T) {
 func TestSnapshotTermEndsWithACampaign(t *testing.T) {
 	g := newRig(t, threeRegion())
 	g.lead()
-	p := g.raft.peers[1]
+	p := g.raft.peers.find(1)
 	var dated, dateless error = errUnanswered, errUnanswered
 	g.run(Propose{proposal(p.term(), func(error) {})}) // the others wait for this one
 	g.run(Propose{proposal(p.term(), func(err error) { dated = err })},
@@ -239,10 +239,10 @@ func TestProposalsMatchByIndexAndTerm(t *testing.T) {
 		{Waiting: apply.Waiting{EntryID: logstore.EntryID{Index: 10, Term: 6}, Done: []func(error){theirs}}},
 		{Waiting: apply.Waiting{EntryID: logstore.EntryID{Index: 11, Term: 7}, Done: []func(error){ours}}},
 	}
-	require.Empty(t, m.takePending(p, logstore.EntryID{Index: 10, Term: 7}), "another leader's entry is at 10")
+	require.Empty(t, m.writes.takePending(p, logstore.EntryID{Index: 10, Term: 7}), "another leader's entry is at 10")
 	require.Len(t, round.Reply, 1)
 	require.IsType(t, &region.StaleCommandError{}, round.Reply[0].Err)
-	found := m.takePending(p, logstore.EntryID{Index: 11, Term: 7})
+	found := m.writes.takePending(p, logstore.EntryID{Index: 11, Term: 7})
 	require.Len(t, found, 1)
 	found[0](nil)
 	require.True(t, answered)
@@ -406,7 +406,7 @@ func TestIdleRegionStopsCompacting(t *testing.T) {
 	m, p := single(t)
 	m.cfg.LogGC.Threshold, m.cfg.LogGC.Count = 1, 1
 	p.log.truncated.Index = p.applied.Index - 1
-	require.Zero(t, m.compactTarget(p))
+	require.Zero(t, m.logs.compactTarget(p))
 	p.log.truncated.Index = p.applied.Index - 2
-	require.Equal(t, p.applied.Index, m.compactTarget(p))
+	require.Equal(t, p.applied.Index, m.logs.compactTarget(p))
 }

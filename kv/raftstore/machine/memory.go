@@ -6,6 +6,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/diskbudget"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 )
 
@@ -23,6 +24,9 @@ import (
 //
 // A leader's proposals are not limited here. The router limits the writes that wait for an answer.
 type entryMemory struct {
+	*round
+	disks *diskbudget.Budget
+
 	bytes uint64
 	// holders are the peers with entries in memory, in the order in which they began to hold some.
 	holders []*peer
@@ -34,41 +38,40 @@ type heldEntries struct {
 	listed bool
 }
 
-// EntryBytes returns the approximate size of all peers' entries in memory.
-func (m *RaftMachine) EntryBytes() uint64 { return m.memory.bytes }
+func (em *entryMemory) used() uint64 { return em.bytes }
 
-// updateMemory updates a peer's part of the budget.
-func (m *RaftMachine) updateMemory(p *peer) {
+// update recounts a peer's part of the budget.
+func (em *entryMemory) update(p *peer) {
 	now := p.node.EntryBytes() + p.log.windowBytes
 	if p.ending {
 		now = 0
 		if p.memory.listed { // the list must not keep the peer in memory
 			p.memory.listed = false
-			m.memory.holders = slices.DeleteFunc(m.memory.holders, func(q *peer) bool { return q == p })
+			em.holders = slices.DeleteFunc(em.holders, func(q *peer) bool { return q == p })
 		}
 	}
-	m.memory.bytes += now - p.memory.bytes
+	em.bytes += now - p.memory.bytes
 	p.memory.bytes = now
 	if now > 0 && !p.memory.listed {
 		p.memory.listed = true
-		m.memory.holders = append(m.memory.holders, p)
+		em.holders = append(em.holders, p)
 	}
 }
 
 // overBudget reports whether the entries exceed the budget.
-func (m *RaftMachine) overBudget() bool {
-	return m.cfg.Raft.MaxMemory > 0 && m.memory.bytes > m.cfg.Raft.MaxMemory
+func (em *entryMemory) overBudget() bool {
+	return em.cfg.Raft.MaxMemory > 0 && em.bytes > em.cfg.Raft.MaxMemory
 }
 
 // evict releases entries that are also on disk, until the budget is kept or no more can be released.
-func (m *RaftMachine) evict() {
-	for n := len(m.memory.holders); n > 0 && m.overBudget(); n-- {
-		p := m.memory.holders[0]
-		m.memory.holders[0] = nil
-		m.memory.holders = m.memory.holders[1:]
+func (em *entryMemory) evict() {
+	for n := len(em.holders); n > 0 && em.overBudget(); n-- {
+		p := em.holders[0]
+		em.holders[0] = nil
+		em.holders = em.holders[1:]
 		p.memory.listed = false
 		p.dropEntries()
-		m.updateMemory(p)
+		em.update(p)
 	}
 }
 
@@ -81,28 +84,30 @@ func (p *peer) dropEntries() {
 }
 
 // dropIfIdle releases the entries of a peer once it has had no work for an election timeout.
-func (m *RaftMachine) dropIfIdle(p *peer) {
-	if p.reaches(p.hibernation.busyAt + uint64(m.cfg.ElectionTicks)) {
+func (em *entryMemory) dropIfIdle(p *peer) {
+	if p.reaches(p.hibernation.busyAt + uint64(em.cfg.ElectionTicks)) {
 		p.dropEntries()
-		m.updateMemory(p)
+		em.update(p)
 	}
 }
 
 // admitEntries returns an append without the entries for which there is no room, or false if none is left.
 // While the budget is exceeded and the peer has committed entries to apply, it drops all new entries. If the
-// disk is full, it drops all entries from the first one on that has no room (op_diskfull.go). Entries that
-// the peer already has stay in the message and are acknowledged. Otherwise the leader might never learn that
-// it can commit them.
-func (m *RaftMachine) admitEntries(p *peer, env *raft_serverpb.RaftMessage) (eraftpb.Message, bool) {
+// disk is full, it drops all entries from the first one on that has no room (package diskbudget). Entries
+// that the peer already has stay in the message and are acknowledged. Otherwise the leader might never learn
+// that it can commit them.
+func (em *entryMemory) admitEntries(p *peer, env *raft_serverpb.RaftMessage) (eraftpb.Message, bool) {
 	msg, log := env.Message, p.node.Raft.RaftLog
 	own := *msg
-	noMemory := m.overBudget() && p.applied.Index < log.Committed()
-	if len(msg.Entries) == 0 || msg.MsgType != eraftpb.MessageType_MsgAppend ||
-		!noMemory && len(m.fullDisks) == 0 && !m.allowance.limited {
+	noMemory := em.overBudget() && p.applied.Index < log.Committed()
+	if len(msg.Entries) == 0 || msg.MsgType != eraftpb.MessageType_MsgAppend || !noMemory && em.disks.Unlimited() {
 		return own, true
 	}
 	n, last, needed := 0, log.LastIndex(), storemsg.NeedsReserve(env)
-	for n < len(msg.Entries) && (msg.Entries[n].Index <= last || !noMemory && m.hasRoomFor(msg.Entries[n], needed)) {
+	for _, e := range msg.Entries {
+		if e.Index > last && (noMemory || !em.disks.TakeRoom(e, needed)) {
+			break
+		}
 		n++
 	}
 	own.Entries = msg.Entries[:n:n]

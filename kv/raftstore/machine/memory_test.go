@@ -16,7 +16,7 @@ import (
 func TestNothingNewOverTheBudget(t *testing.T) {
 	g := newRig(t, threeRegion())
 	g.lead()
-	p := g.raft.peers[1]
+	p := g.raft.peers.find(1)
 	last := p.node.Raft.RaftLog.LastIndex()
 	from := func(first, n uint64) *eraftpb.Message {
 		m := &eraftpb.Message{MsgType: eraftpb.MessageType_MsgAppend, Index: first - 1}
@@ -26,7 +26,7 @@ func TestNothingNewOverTheBudget(t *testing.T) {
 		return m
 	}
 	admitted := func(m *eraftpb.Message) (int, bool) {
-		own, ok := g.raft.admitEntries(p, &raft_serverpb.RaftMessage{Message: m})
+		own, ok := g.raft.memory.admitEntries(p, &raft_serverpb.RaftMessage{Message: m})
 		return len(own.Entries), ok
 	}
 	g.raft.cfg.Raft.MaxMemory, g.raft.memory.bytes = 1000, 1001
@@ -51,7 +51,7 @@ func TestNothingNewOverTheBudget(t *testing.T) {
 func TestEntriesAreCounted(t *testing.T) {
 	g := newRig(t, threeRegion())
 	g.lead()
-	p := g.raft.peers[1]
+	p := g.raft.peers.find(1)
 	held := func() uint64 {
 		require.Equal(t, p.node.EntryBytes(), g.raft.EntryBytes())
 		return g.raft.EntryBytes()
@@ -71,8 +71,8 @@ func TestEntriesAreCounted(t *testing.T) {
 	require.Zero(t, held(), "the disk has it too")
 	g.raft.cfg.Raft.MaxMemory = 0
 	for _, end := range []func(){
-		func() { g.raft.destroy(p) },
-		func() { g.raft.handleSourceMerged(apply.SourceMerged{RegionID: 1, PeerID: 11}) },
+		func() { g.raft.members.destroy(p) },
+		func() { g.raft.members.handleSourceMerged(apply.SourceMerged{RegionID: 1, PeerID: 11}) },
 	} {
 		p.ending = false
 		g.run(g.put("c", 1, func(error) {}))

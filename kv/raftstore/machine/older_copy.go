@@ -26,11 +26,11 @@ func (e *OlderCopyError) Error() string {
 
 // refused handles a message that raft has rejected. Most such messages come from an unknown peer, and can be
 // dropped. But if a message proves that this store has lost entries, the store must stop.
-func (m *RaftMachine) refused(p *peer, err error) {
+func (p *peer) refused(r *round, err error) {
 	var lost *raft.LostEntriesError
-	if stderrors.As(err, &lost) && m.effects.Err == nil {
-		m.effects.Err = &OlderCopyError{
-			StoreID: m.cfg.StoreID, RegionID: p.regionID, PeerID: p.id, Last: lost.Last,
+	if stderrors.As(err, &lost) && r.effects.Err == nil {
+		r.effects.Err = &OlderCopyError{
+			StoreID: r.cfg.StoreID, RegionID: p.regionID, PeerID: p.id, Last: lost.Last,
 			Acknowledged: lost.Acknowledged,
 		}
 	}

@@ -14,21 +14,20 @@ func (FindLagging) IsMail() {}
 // maxCatchUpRequests limits the requests for one FindLagging, which could fill the transport's queues.
 const maxCatchUpRequests = 512
 
-func (m *RaftMachine) handleFindLagging(mail FindLagging) {
+func (rd *reader) handleFindLagging(mail FindLagging) {
 	var lagging []uint64
-	for _, id := range m.order {
-		p := m.peers[id]
+	for _, p := range rd.peers.all() {
 		if p.ending || !p.initialized() || p.hasCaughtUp() {
 			continue
 		}
-		lagging = append(lagging, id)
-		if len(lagging) <= maxCatchUpRequests && !p.reads.busy(p) {
-			m.handleRead(&ReadRequest{
-				RegionID: id, Version: p.region.RegionEpoch.Version, Replica: true, Grant: func(ReadGrant, error) {},
+		lagging = append(lagging, p.regionID)
+		if len(lagging) <= maxCatchUpRequests && !p.reads.busy() {
+			rd.handleRead(&ReadRequest{
+				RegionID: p.regionID, Version: p.region.RegionEpoch.Version, Replica: true, Grant: func(ReadGrant, error) {},
 			})
 		}
 	}
-	m.reply(func(error) { mail.Tell(lagging) }, nil)
+	rd.reply(func(error) { mail.Tell(lagging) }, nil)
 }
 
 func (p *peer) hasCaughtUp() bool {

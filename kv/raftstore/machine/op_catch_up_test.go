@@ -46,7 +46,7 @@ func TestAPeerThatAnswersAgainIsPendingWhileItLags(t *testing.T) {
 	g := newRig(t, threeRegion())
 	g.lead()
 	require.Empty(t, g.lagging(), "a leader has all entries")
-	p := g.raft.peers[1]
+	p := g.raft.peers.find(1)
 	p.applied.Index += maxTransferLag + 1
 	p.node.Raft.Prs[12].Match = p.applied.Index
 	require.Empty(t, p.pendingPeers(), "a peer that is only slow")

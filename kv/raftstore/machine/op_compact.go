@@ -4,11 +4,9 @@ import (
 	"math"
 	"slices"
 
-	"github.com/pingcap/kvproto/pkg/disk_usage"
-
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
-	"github.com/shoal-kv/shoal/proto/region"
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/diskbudget"
 )
 
 // Compaction removes the oldest entries of a region's log, on all replicas up to the same index. As in
@@ -27,9 +25,15 @@ import (
 // after    The data engine is synced first. Otherwise a restart after a crash could need entries that are
 //          deleted. Then the log writer deletes the entries: StateSynced → LogWrite{CompactTo}.
 
+// compactor decides how much of each log is kept. Its state is in peer.compaction.
+type compactor struct {
+	*round
+	peers *roster
+	disks *diskbudget.Budget
+}
+
 // compaction is the state of a leader's compactions.
 type compaction struct {
-	passive
 	// to is the index up to which the log will be compacted once the entry's term has been read from disk.
 	to uint64
 	// last is the entry of the last compaction that this leader proposed.
@@ -48,18 +52,26 @@ const maxIdleLog = 18 << 20
 
 func (c *compaction) busy(p *peer) bool { return p.isLeader() && c.to > 0 }
 
+// tickLeader checks a leader's log regularly.
+func (co *compactor) tickLeader(p *peer) {
+	if p.every(co.cfg.LogGC.Ticks) {
+		co.effects.ReplicaLags = append(co.effects.ReplicaLags, p.lag())
+		co.compactLog(p)
+	}
+}
+
 // compactTarget returns the index up to which the log may be compacted, or 0.
-func (m *RaftMachine) compactTarget(p *peer) uint64 {
-	gc, truncated, bytes := &m.cfg.LogGC, p.log.truncated.Index, p.log.bytes.size()
-	all, shrunk := m.allHave(p)
-	to := max(all, min(m.overLimits(p), m.recoveryFloor(p)))
+func (co *compactor) compactTarget(p *peer) uint64 {
+	gc, truncated, bytes := &co.cfg.LogGC, p.log.truncated.Index, p.log.bytes.size()
+	all, shrunk := co.allHave(p)
+	to := max(all, min(co.overLimits(p), co.recoveryFloor(p)))
 	// A single entry may be the last compaction itself. Removing it would make an idle region compact its log
 	// again and again.
 	if to <= truncated+1 {
 		return 0
 	}
 	small := gc.Bytes == 0 || bytes < min(gc.Bytes/4, maxIdleLog)
-	if to-truncated < gc.Threshold && small && !shrunk && !m.onFullDisk(p) {
+	if to-truncated < gc.Threshold && small && !shrunk && !co.disks.OnFullDisk(p.region) {
 		return 0 // only a few small entries
 	}
 	return to
@@ -69,14 +81,14 @@ func (m *RaftMachine) compactTarget(p *peer) uint64 {
 // for too long, and those whose missing log is larger than the region; shrunk is true if there is one of the
 // latter. A replica that receives a snapshot counts with the snapshot's index: the entries after it must
 // still exist when it is installed (S16: otherwise the replica would need another snapshot).
-func (m *RaftMachine) allHave(p *peer) (index uint64, shrunk bool) {
+func (co *compactor) allHave(p *peer) (index uint64, shrunk bool) {
 	index = p.applied.Index
 	for id, pr := range p.node.GetProgress() { // order-free: a minimum
-		if silence := m.cfg.LogGC.Silence; id != p.id && silence > 0 && m.followerSilence(p, id) > silence {
+		if silence := co.cfg.LogGC.Silence; id != p.id && silence > 0 && p.followerSilence(co.round, id) > silence {
 			continue
 		}
 		has := max(pr.Match, pr.PendingSnapshot)
-		if pr.PendingSnapshot == 0 && m.smallerThanLog(p, id, has) {
+		if pr.PendingSnapshot == 0 && co.smallerThanLog(p, id, has) {
 			shrunk = true
 			continue
 		}
@@ -87,25 +99,19 @@ func (m *RaftMachine) allHave(p *peer) (index uint64, shrunk bool) {
 
 // smallerThanLog reports whether a replica on a full disk must get a snapshot instead of the log that it
 // lacks: the region's data is smaller than that log, or the log deletes more than it adds.
-func (m *RaftMachine) smallerThanLog(p *peer, id, has uint64) bool {
-	if !m.rejectsData(p, id) || !p.size.known {
+func (co *compactor) smallerThanLog(p *peer, id, has uint64) bool {
+	if !co.disks.RejectsData(p.region, id) || !p.size.Known() {
 		return false
 	}
 	lacks := p.log.bytes.after(has)
-	return p.size.now().bytes < lacks || has < p.compaction.freedAt && p.compaction.freed > lacks
-}
-
-// rejectsData reports whether a replica's store is too full for entries with data.
-func (m *RaftMachine) rejectsData(p *peer, id uint64) bool {
-	q := region.FindPeer(p.region, id)
-	return q != nil && m.fullDisks[q.StoreId] == disk_usage.DiskUsage_AlreadyFull
+	return p.size.Now().Bytes < lacks || has < p.compaction.freedAt && p.compaction.freed > lacks
 }
 
 // noteShrinking records that a count has found a leader's region smaller by some bytes.
-func (m *RaftMachine) noteShrinking(p *peer, bytes uint64) {
+func (co *compactor) noteShrinking(p *peer, bytes uint64) {
 	c, behind := &p.compaction, false
 	for id, pr := range p.node.Raft.Prs { // order-free: only whether there is one
-		behind = behind || m.rejectsData(p, id) && pr.Match < c.freedAt
+		behind = behind || co.disks.RejectsData(p.region, id) && pr.Match < c.freedAt
 	}
 	if !behind {
 		c.freed, c.freedAt = 0, p.applied.Index
@@ -114,8 +120,8 @@ func (m *RaftMachine) noteShrinking(p *peer, bytes uint64) {
 }
 
 // mustCompact reports whether a leader must stay awake until its next check has freed space on a full disk.
-func (m *RaftMachine) mustCompact(p *peer) bool {
-	return m.cfg.LogGC.Ticks > 0 && m.onFullDisk(p) && m.compactTarget(p) > 0
+func (co *compactor) mustCompact(p *peer) bool {
+	return co.cfg.LogGC.Ticks > 0 && co.disks.OnFullDisk(p.region) && co.compactTarget(p) > 0
 }
 
 // lag returns the number of entries that the slowest replica lacks. It ignores replicas whose index the
@@ -132,8 +138,8 @@ func (p *peer) lag() uint64 {
 
 // overLimits returns the index up to which the log must be compacted although replicas still need it, or 0 if
 // the log is within its limits. It removes half of the log, so that not every check has to do this again.
-func (m *RaftMachine) overLimits(p *peer) uint64 {
-	gc, to := &m.cfg.LogGC, uint64(0)
+func (co *compactor) overLimits(p *peer) uint64 {
+	gc, to := &co.cfg.LogGC, uint64(0)
 	if gc.Count > 0 && p.applied.Index > p.log.truncated.Index+gc.Count {
 		to = p.applied.Index - gc.Count/2
 	}
@@ -145,16 +151,16 @@ func (m *RaftMachine) overLimits(p *peer) uint64 {
 
 // fitsRecovery reports whether a log of this size may be kept for a replica that recovers from a snapshot.
 // That log grows for as long as the snapshot takes, so its limit depends on the size of regions.
-func (m *RaftMachine) fitsRecovery(p *peer, bytes uint64) bool {
-	return m.cfg.Split.MaxSize > 0 && bytes <= m.cfg.LogGC.Bytes+m.cfg.Split.MaxSize && !m.onFullDisk(p)
+func (co *compactor) fitsRecovery(p *peer, bytes uint64) bool {
+	return co.cfg.Split.MaxSize > 0 && bytes <= co.cfg.LogGC.Bytes+co.cfg.Split.MaxSize && !co.disks.OnFullDisk(p.region)
 }
 
 // recoveryFloor returns the index after which the log must stay for replicas that recover from a snapshot
 // (S16). With the ordinary limits, a busy region would drop the log behind each snapshot, and send the next.
-func (m *RaftMachine) recoveryFloor(p *peer) uint64 {
+func (co *compactor) recoveryFloor(p *peer) uint64 {
 	floor := uint64(math.MaxUint64)
 	keep := func(index uint64) {
-		if index >= p.log.truncated.Index && m.fitsRecovery(p, p.log.bytes.after(index)) {
+		if index >= p.log.truncated.Index && co.fitsRecovery(p, p.log.bytes.after(index)) {
 			floor = min(floor, index)
 		}
 	}
@@ -183,10 +189,10 @@ func (p *peer) noteRecovering(id uint64) {
 }
 
 // forgetRecovered removes the replicas that are gone or within the ordinary limits.
-func (m *RaftMachine) forgetRecovered(p *peer) {
+func (co *compactor) forgetRecovered(p *peer) {
 	p.compaction.recovering = slices.DeleteFunc(p.compaction.recovering, func(r recovering) bool {
 		pr := p.node.Raft.Prs[r.peerID]
-		return pr == nil || pr.Match >= max(r.index, m.overLimits(p))
+		return pr == nil || pr.Match >= max(r.index, co.overLimits(p))
 	})
 }
 
@@ -195,17 +201,17 @@ func (p *peer) compacting() bool {
 	return p.compaction.last.Term == p.term() && p.compaction.last.Index > p.applied.Index
 }
 
-func (m *RaftMachine) compactLog(p *peer) {
+func (co *compactor) compactLog(p *peer) {
 	if p.merge.frozen() {
 		return // S16: slow replicas need the log for the merge, and the entry would be rejected
 	}
 	if p.compacting() {
 		return // another one would make a slow apply worker slower
 	}
-	m.forgetRecovered(p)
+	co.forgetRecovered(p)
 	index := p.compaction.to
 	if index <= p.log.truncated.Index {
-		index = m.compactTarget(p)
+		index = co.compactTarget(p)
 	}
 	if index == 0 {
 		return
@@ -217,9 +223,7 @@ func (m *RaftMachine) compactLog(p *peer) {
 		p.compaction.to = index
 		return
 	}
-	cmd := entry.Part{
-		Kind: entry.CompactLog, Epoch: entry.EpochOf(p.region.RegionEpoch), Body: entry.EncodeCompactLog(index, term),
-	}
+	cmd := p.part(entry.CompactLog, entry.EncodeCompactLog(index, term))
 	if p.node.Propose(entry.Encode(cmd)) == nil {
 		p.compaction.last = logstore.EntryID{Index: p.node.Raft.RaftLog.LastIndex(), Term: p.term()}
 	} // otherwise raft has dropped it, and the next check proposes it again
@@ -228,32 +232,32 @@ func (m *RaftMachine) compactLog(p *peer) {
 // handleCompactLog ignores the threshold, which a region that gets no more writes never reaches. It does not
 // wake a region that has nothing to remove, so the mail may be repeated. During a compaction it is dropped:
 // its index would stay in compaction.to after that compaction, and the region would never hibernate.
-func (m *RaftMachine) handleCompactLog(mail CompactLog) {
-	p := m.peers[mail.RegionID]
+func (co *compactor) handleCompactLog(mail CompactLog) {
+	p := co.peers.find(mail.RegionID)
 	if p == nil || p.ending || !p.isLeader() || p.merge.frozen() || p.compacting() {
 		return
 	}
-	if all, _ := m.allHave(p); all > p.log.truncated.Index+1 {
-		m.markDirty(p)
+	if all, _ := co.allHave(p); all > p.log.truncated.Index+1 {
+		co.peers.markDirty(p)
 		p.compaction.to = max(p.compaction.to, all)
-		m.compactLog(p)
+		co.compactLog(p)
 	}
 }
 
-func (m *RaftMachine) afterCompact(p *peer, at logstore.EntryID) {
+func (co *compactor) afterCompact(p *peer, at logstore.EntryID) {
 	if at.Index <= p.log.truncated.Index {
 		return
 	}
 	p.log.compact(at)
-	m.effects.Jobs = append(m.effects.Jobs, SyncState{RegionID: p.regionID, PeerID: p.id, CompactTo: at.Index + 1})
+	co.run(SyncState{RegionID: p.regionID, PeerID: p.id, CompactTo: at.Index + 1})
 }
 
-func (m *RaftMachine) handleStateSynced(mail StateSynced) {
-	p := m.peers[mail.RegionID]
-	if p == nil || p.id != mail.PeerID || p.ending {
+func (co *compactor) handleStateSynced(mail StateSynced) {
+	p := co.peers.live(mail.RegionID, mail.PeerID)
+	if p == nil {
 		return
 	}
-	m.effects.Write = append(m.effects.Write, LogWrite{
+	co.effects.Write = append(co.effects.Write, LogWrite{
 		Update: logstore.Update{RegionID: p.regionID, CompactTo: mail.CompactTo, State: p.writtenState()}, PeerID: p.id,
 	})
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/regionsize"
 	"github.com/shoal-kv/shoal/raft"
 )
 
@@ -36,9 +37,9 @@ func leading(t *testing.T, learner bool) (*RaftMachine, *peer) {
 		},
 	}})
 	require.NoError(t, err)
-	p := m.peers[1]
+	p := m.peers.find(1)
 	require.NoError(t, p.node.Campaign())
-	m.markDirty(p)
+	m.peers.markDirty(p)
 	settle(m, m.Handle(nil, 1), 1)
 	term := p.term()
 	answer(m, p, 3, eraftpb.Message{MsgType: eraftpb.MessageType_MsgRequestVoteResponse, Term: term})
@@ -82,26 +83,26 @@ func TestLogIsKeptForALaggingReplicaWithinLimits(t *testing.T) {
 		has(m, p, 4, p.applied.Index)
 		start := p.applied.Index
 		grow(t, m, p, 40, 900)
-		require.Zero(t, m.compactTarget(p), "peer 4 needs it all")
+		require.Zero(t, m.logs.compactTarget(p), "peer 4 needs it all")
 		has(m, p, 4, start+20)
-		require.Equal(t, start+20, m.compactTarget(p))
-		m.afterCompact(withRound(m, p), logstore.EntryID{Index: start + 20, Term: p.term()})
+		require.Equal(t, start+20, m.logs.compactTarget(p))
+		m.logs.afterCompact(withRound(m, p), logstore.EntryID{Index: start + 20, Term: p.term()})
 
 		m.cfg.LogGC.Count = 15
-		require.Equal(t, p.applied.Index-7, m.compactTarget(p), "more entries than the limit allows")
+		require.Equal(t, p.applied.Index-7, m.logs.compactTarget(p), "more entries than the limit allows")
 		m.cfg.LogGC.Count, m.cfg.LogGC.Bytes = 1000, 8<<10
 		require.Greater(t, p.log.bytes.size(), uint64(8<<10))
-		to := m.compactTarget(p)
+		to := m.logs.compactTarget(p)
 		require.Greater(t, to, start+20, "more bytes than the limit allows")
-		m.afterCompact(withRound(m, p), logstore.EntryID{Index: to, Term: p.term()})
+		m.logs.afterCompact(withRound(m, p), logstore.EntryID{Index: to, Term: p.term()})
 		require.LessOrEqual(t, p.log.bytes.size(), uint64(8<<10))
 
 		m.cfg.LogGC.Bytes = 1 << 20
 		grow(t, m, p, 20, 100)
-		require.Zero(t, m.compactTarget(p))
+		require.Zero(t, m.logs.compactTarget(p))
 		p.ticks += 51
 		p.members.noteHeard(3, p.ticks)
-		require.Equal(t, p.applied.Index, m.compactTarget(p), "nobody waits for the silent")
+		require.Equal(t, p.applied.Index, m.logs.compactTarget(p), "nobody waits for the silent")
 	}
 }
 
@@ -113,15 +114,15 @@ func TestOneCompactionAtATime(t *testing.T) {
 	grow(t, m, p, 5, 100)
 	has(m, p, 4, p.applied.Index)
 	before := p.applied.Index
-	m.compactLog(p)
-	m.compactLog(p)
+	m.logs.compactLog(p)
+	m.logs.compactLog(p)
 	require.Equal(t, before+1, p.node.Raft.RaftLog.LastIndex())
-	m.markDirty(p)
+	m.peers.markDirty(p)
 	settle(m, m.Handle(nil, 4), 4)
 	has(m, p, 3, before+1)
 	has(m, p, 4, before+1)
 	require.Equal(t, before+1, p.applied.Index)
-	m.compactLog(p)
+	m.logs.compactLog(p)
 	require.Equal(t, before+2, p.node.Raft.RaftLog.LastIndex())
 }
 
@@ -144,7 +145,7 @@ func TestCompactionOnRequest(t *testing.T) {
 	require.False(t, p.compaction.busy(p), "nothing would end that")
 	has(m, p, 3, last+1)
 	has(m, p, 4, last+1)
-	m.afterCompact(withRound(m, p), logstore.EntryID{Index: last, Term: p.term()})
+	m.logs.afterCompact(withRound(m, p), logstore.EntryID{Index: last, Term: p.term()})
 	require.False(t, proposes())
 	require.Zero(t, p.compaction.to)
 }
@@ -180,7 +181,7 @@ func withRound(m *RaftMachine, p *peer) *peer {
 func TestLogBehindASnapshotOnItsWayStays(t *testing.T) {
 	m, p, at := sendingSnapshot(t)
 	grow(t, m, p, 20, 10)
-	require.Equal(t, at.Index, m.compactTarget(p))
+	require.Equal(t, at.Index, m.logs.compactTarget(p))
 }
 
 // S16: the log behind a snapshot may exceed the ordinary limits by the size of a region, until the replica
@@ -190,27 +191,27 @@ func TestLogBehindASnapshotExceedsTheLimits(t *testing.T) {
 		m, p, at := sendingSnapshot(t)
 		m.cfg.LogGC.Count, m.cfg.LogGC.Bytes, m.cfg.Split.MaxSize = 10, 10_000, 100_000
 		grow(t, m, p, 50, 1000)
-		require.Equal(t, at.Index, m.compactTarget(p))
+		require.Equal(t, at.Index, m.logs.compactTarget(p))
 		m.Handle([]Mail{SnapshotSent{RegionID: 1, ToPeer: 4, OK: true}}, 3)
-		m.forgetRecovered(p)
-		require.Equal(t, at.Index, m.compactTarget(p), "the replica installs the snapshot")
+		m.logs.forgetRecovered(p)
+		require.Equal(t, at.Index, m.logs.compactTarget(p), "the replica installs the snapshot")
 		return m, p, at
 	}
 	t.Run("it catches up", func(t *testing.T) {
 		m, p, at := busy(t)
 		has(m, p, 4, at.Index+10)
-		m.forgetRecovered(p)
-		require.Equal(t, at.Index+10, m.compactTarget(p))
+		m.logs.forgetRecovered(p)
+		require.Equal(t, at.Index+10, m.logs.compactTarget(p))
 		has(m, p, 4, p.applied.Index)
-		m.forgetRecovered(p)
+		m.logs.forgetRecovered(p)
 		caughtUp := p.applied.Index
 		grow(t, m, p, 50, 1000)
-		require.Greater(t, m.compactTarget(p), caughtUp, "the ordinary limits hold again")
+		require.Greater(t, m.logs.compactTarget(p), caughtUp, "the ordinary limits hold again")
 	})
 	t.Run("it does not", func(t *testing.T) {
 		m, p, at := busy(t)
 		grow(t, m, p, 100, 1000)
-		require.Greater(t, m.compactTarget(p), at.Index)
+		require.Greater(t, m.logs.compactTarget(p), at.Index)
 	})
 }
 
@@ -220,8 +221,8 @@ func sendingSnapshot(t *testing.T) (*RaftMachine, *peer, logstore.EntryID) {
 	m.cfg.LogGC = LogGC{Ticks: 1, Threshold: 1, Count: 1000}
 	start := p.applied.Index
 	grow(t, m, p, 20, 10)
-	require.Zero(t, m.compactTarget(p))
-	m.afterCompact(withRound(m, p), logstore.EntryID{Index: start + 10, Term: p.term()})
+	require.Zero(t, m.logs.compactTarget(p))
+	m.logs.afterCompact(withRound(m, p), logstore.EntryID{Index: start + 10, Term: p.term()})
 	m.effects = nil
 	has(m, p, 4, 0) // the replica answers, and lacks entries that are removed
 	answer(m, p, 4, eraftpb.Message{
@@ -293,27 +294,30 @@ func TestLogIsCompactedForAFullReplicaOfASmallRegion(t *testing.T) {
 	grow(t, m, p, 20, 100)
 	for _, c := range []struct {
 		usage    disk_usage.DiskUsage
-		size     sizeWatch
+		bytes    uint64 // 0 if the size is not known
 		compacts bool
 	}{
-		{alreadyFull, sizeWatch{}, false},
-		{alreadyFull, sizeWatch{known: true, measured: sizes{bytes: 6000}}, false},
-		{almostFull, sizeWatch{known: true, measured: sizes{bytes: 100}}, false},
-		{alreadyFull, sizeWatch{known: true, measured: sizes{bytes: 100}}, true},
+		{alreadyFull, 0, false},
+		{alreadyFull, 6000, false},
+		{almostFull, 100, false},
+		{alreadyFull, 100, true},
 	} {
-		p.size = c.size
-		m.fullDisks = diskUsages{4: c.usage}
-		require.Equal(t, c.compacts, m.compactTarget(p) == p.applied.Index, "%+v", c)
+		p.size = regionsize.Watch{}
+		if c.bytes > 0 {
+			p.size.Estimate(regionsize.Size{Bytes: c.bytes})
+		}
+		setUsages(m, diskUsages{4: c.usage})
+		require.Equal(t, c.compacts, m.logs.compactTarget(p) == p.applied.Index, "%+v", c)
 	}
 	p.node.Raft.Prs[4].PendingSnapshot = p.applied.Index - 5
-	require.Equal(t, p.applied.Index-5, m.compactTarget(p), "the log behind a snapshot on its way stays")
+	require.Equal(t, p.applied.Index-5, m.logs.compactTarget(p), "the log behind a snapshot on its way stays")
 }
 
 // The leader does not offer another snapshot at each heartbeat to a full store that has rejected one.
 func TestPauseAfterARefusedSnapshot(t *testing.T) {
 	for _, usage := range []disk_usage.DiskUsage{roomy, almostFull} {
 		m, p := leading(t, false)
-		m.fullDisks.set(4, usage)
+		m.disks.SetUsage(4, usage)
 		builds := func() bool {
 			p.log.wantSnapshot, p.snap.building = true, false
 			round := m.Handle([]Mail{Tick{}}, 4)

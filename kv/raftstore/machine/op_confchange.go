@@ -29,27 +29,36 @@ import (
 // after    afterConfChange: raft uses the new members, a removed peer stays until it may go, and the leader
 //          reports to the scheduler at once.
 
-func (m *RaftMachine) proposeChange(p *peer, changes []entry.PeerChange, done func(error)) error {
+// membership changes the members of regions, finds peers that were removed (op_stale.go), and destroys them
+// (op_life.go). Its state is in peer.contact.
+type membership struct {
+	*round
+	stores  *neighbours
+	peers   *roster
+	memory  *entryMemory
+	applies *lazyApply
+	writes  *proposer
+}
+
+func (ms *membership) proposeChange(p *peer, changes []entry.PeerChange, done func(error)) error {
 	next, err := rules.ChangeMembers(p.region, changes)
 	if err == nil {
 		err = rules.CheckLeaderStays(p.region, next, p.id)
 	}
 	if err == nil {
-		err = m.checkMajorityLives(p, next)
+		err = ms.checkMajorityLives(p, next)
 	}
 	if err != nil {
 		return err
 	}
-	cmd := entry.Part{
-		Kind: entry.ChangePeer, Epoch: entry.EpochOf(p.region.RegionEpoch), Body: entry.EncodePeerChanges(changes),
-	}
+	cmd := p.part(entry.ChangePeer, entry.EncodePeerChanges(changes))
 	cc := eraftpb.ConfChangeV2{Context: entry.Encode(cmd)}
 	for _, c := range changes {
 		cc.Changes = append(cc.Changes, &eraftpb.ConfChangeSingle{ChangeType: c.Type, NodeId: c.Peer.Id})
 	}
 	switch err := p.node.ProposeConfChangeV2(cc); errors.Cause(err) {
 	case nil:
-		m.awaitAdmin(p, entry.ChangePeer, done)
+		ms.writes.awaitAdmin(p, entry.ChangePeer, done)
 		return nil
 	case raft.ErrConfChangePending:
 		return &region.ChangingError{
@@ -67,7 +76,7 @@ const aliveFor = 2
 // checkMajorityLives rejects a change after which the region could permanently lose its quorum. For example,
 // the scheduler may promote a learner without knowing that its store has failed (P8). New peers count as
 // alive.
-func (m *RaftMachine) checkMajorityLives(p *peer, next *metapb.Region) error {
+func (ms *membership) checkMajorityLives(p *peer, next *metapb.Region) error {
 	// Check the configurations before and after a joint change.
 	for _, without := range [2]metapb.PeerRole{metapb.PeerRole_IncomingVoter, metapb.PeerRole_DemotingVoter} {
 		voters, alive := 0, 0
@@ -76,8 +85,8 @@ func (m *RaftMachine) checkMajorityLives(p *peer, next *metapb.Region) error {
 				continue
 			}
 			voters++
-			if q.Id == p.id || region.FindPeer(p.region, q.Id) == nil || m.answers(p, q) ||
-				p.members.lately(q.Id, p.ticks, uint64(aliveFor*m.cfg.ElectionTicks)) {
+			if q.Id == p.id || region.FindPeer(p.region, q.Id) == nil || p.answers(ms.round, q) ||
+				p.members.lately(q.Id, p.ticks, uint64(aliveFor*ms.cfg.ElectionTicks)) {
 				alive++
 			}
 		}
@@ -89,7 +98,7 @@ func (m *RaftMachine) checkMajorityLives(p *peer, next *metapb.Region) error {
 }
 
 // afterConfChange must run before raft learns that the change is applied.
-func (m *RaftMachine) afterConfChange(p *peer, c *apply.ConfChanged) {
+func (ms *membership) afterConfChange(p *peer, c *apply.ConfChanged) {
 	conf := p.node.ApplyConfChangeV2(c.Change)
 	ahead := p.snap.reserved || p.snap.installing // raft may already use the members of a newer snapshot
 	if want := rules.ConfStateOf(c.Region); !ahead && !sameMembers(conf, want) {
@@ -101,10 +110,7 @@ func (m *RaftMachine) afterConfChange(p *peer, c *apply.ConfChanged) {
 			p.members.noteHeard(q.Id, p.ticks) // a new peer counts as alive
 		}
 	}
-	p.region = c.Region
-	m.dropBuilt(p) // a new peer ignores a snapshot that does not contain it
-	p.leading.reportNow = true
-	m.effects.Mail = append(m.effects.Mail, Addressed{Store: true, Mail: regionChanged{Region: c.Region}})
+	p.changeRegion(ms.round, c.Region, 0)
 	p.removed = c.Removed
 }
 
@@ -117,8 +123,8 @@ func sameMembers(a, b *eraftpb.ConfState) bool {
 
 // destroyIfDismissed destroys a peer whose removal is applied, once the remaining members know of the commit.
 // Before that they might wait for its vote forever (R4).
-func (m *RaftMachine) destroyIfDismissed(p *peer) {
+func (ms *membership) destroyIfDismissed(p *peer) {
 	if p.removed && p.node.Dismissed() {
-		m.destroy(p)
+		ms.destroy(p)
 	}
 }

@@ -55,7 +55,7 @@ func TestAChangeIsReportedWhenTheNextIsWelcome(t *testing.T) {
 	g.agree()
 	settle() // the entry is durable on this store, its commit is not
 	require.NoError(t, *first)
-	require.Len(t, g.raft.peers[1].region.Peers, 4, "in force")
+	require.Len(t, g.raft.peers.find(1).region.Peers, 4, "in force")
 	require.False(t, reported(), "while its commit is not durable another change would be refused")
 	second := ask(change(toVoter, 14, 4))
 	require.ErrorContains(t, *second, "one change at a time")
@@ -66,7 +66,7 @@ func TestAChangeIsReportedWhenTheNextIsWelcome(t *testing.T) {
 	third := ask(change(toVoter, 14, 4))
 	g.agree()
 	require.NoError(t, *third)
-	require.Equal(t, metapb.PeerRole_Voter, g.raft.peers[1].region.Peers[3].Role)
+	require.Equal(t, metapb.PeerRole_Voter, g.raft.peers.find(1).region.Peers[3].Role)
 }
 
 // P8: a learner that the leader has not heard from recently is not promoted if this could cost the majority.
@@ -81,7 +81,7 @@ func TestOnlyTheLivingAreCountedOn(t *testing.T) {
 	refused := func(changes ...entry.PeerChange) error {
 		next, err := rules.ChangeMembers(p.region, changes)
 		require.NoError(t, err)
-		return m.checkMajorityLives(p, next)
+		return m.members.checkMajorityLives(p, next)
 	}
 	require.ErrorContains(t, refused(change(toVoter, 5, 5)), "only 2 of 4 voters")
 	require.ErrorContains(t, refused(change(toNothing, 3, 3)), "only 1 of 2 voters")

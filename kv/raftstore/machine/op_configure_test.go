@@ -21,7 +21,7 @@ func TestNewLimitsHoldForRegionsAtRest(t *testing.T) {
 	require.Equal(t, next.Split, task.Limits)
 	g.asked = nil
 	g.run(Measured{Task: task, Size: 95, Count: 10, Keys: [][]byte{[]byte("kd")}})
-	require.Contains(t, g.asked, SchedulerCall(AskSplit{Region: g.raft.peers[1].region, Count: 1}))
+	require.Contains(t, g.asked, SchedulerCall(AskSplit{Region: g.raft.peers.find(1).region, Count: 1}))
 
 	next.Split.MaxSize = 200
 	g.run(Configure{next})
@@ -29,7 +29,7 @@ func TestNewLimitsHoldForRegionsAtRest(t *testing.T) {
 	for range 4 {
 		g.tick()
 	}
-	require.NotContains(t, g.asked, SchedulerCall(AskSplit{Region: g.raft.peers[1].region, Count: 1}),
+	require.NotContains(t, g.asked, SchedulerCall(AskSplit{Region: g.raft.peers.find(1).region, Count: 1}),
 		"the region is small enough again")
 }
 
@@ -40,8 +40,8 @@ func TestNewLimitsCompactTheLog(t *testing.T) {
 	settings.LogGC = LogGC{Ticks: 1, Threshold: 10, Count: 1000}
 	m.Handle([]Mail{Configure{settings}}, 3)
 	grow(t, m, p, 100, 1)
-	require.Zero(t, m.compactTarget(p), "peer 4 lacks the entries")
+	require.Zero(t, m.logs.compactTarget(p), "peer 4 lacks the entries")
 	settings.LogGC.Count = 50
 	m.Handle([]Mail{Configure{settings}}, 3)
-	require.Equal(t, p.applied.Index-25, m.compactTarget(p))
+	require.Equal(t, p.applied.Index-25, m.logs.compactTarget(p))
 }

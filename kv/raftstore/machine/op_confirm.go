@@ -27,7 +27,6 @@ import (
 
 // confirmation is a peer's state for confirmations.
 type confirmation struct {
-	passive
 	// agreeing are the peers that have reported the hash of this leader for the comparison at index.
 	index    uint64
 	agreeing []uint64
@@ -52,51 +51,51 @@ func (p *peer) noteCopy(rebuilt bool) {
 }
 
 // requestComparison runs at each tick.
-func (m *RaftMachine) requestComparison(p *peer) {
+func (rp *repairer) requestComparison(p *peer) {
 	c := &p.confirm
 	isDue := func(after uint64) bool { return p.reaches(c.copiedAt + after) }
 	if !c.requesting || !slices.ContainsFunc(requestTicks[:], isDue) {
 		return
 	}
-	if m.cfg.HashTicks > 0 || c.rebuilt {
-		m.tellLeader(p, storemsg.Healing{Step: storemsg.Copied, Rebuilt: c.rebuilt})
+	if rp.cfg.HashTicks > 0 || c.rebuilt {
+		rp.tellLeader(p, storemsg.Healing{Step: storemsg.Copied, Rebuilt: c.rebuilt})
 	}
 }
 
 // tellLeader sends a message to the region's leader, which may be this peer.
-func (m *RaftMachine) tellLeader(p *peer, h storemsg.Healing) {
+func (rp *repairer) tellLeader(p *peer, h storemsg.Healing) {
 	switch lead := p.leader(); {
 	case lead == nil:
 	case p.isLeader():
-		m.handleAsLeader(p, p.id, h)
+		rp.handleAsLeader(p, p.id, h)
 	default:
-		m.sendHealing(p, lead, h)
+		rp.sendHealing(p, lead, h)
 	}
 }
 
 // compareCopy starts the comparison that a copy has requested, unless one is in progress.
-func (m *RaftMachine) compareCopy(p *peer, rebuilt bool) {
-	cheap := p.size.now().bytes <= maxEagerBytes
+func (rp *repairer) compareCopy(p *peer, rebuilt bool) {
+	cheap := p.size.Now().Bytes <= maxEagerBytes
 	comparing := p.heal.collecting || p.check.Asked > p.check.LeaderIndex
-	if (cheap || rebuilt) && !comparing && m.allAnswer(p) {
-		_ = m.checkConsistency(p, func(error) {}) // if it is dropped, the copy repeats its request
+	if (cheap || rebuilt) && !comparing && p.allAnswer(rp.round) {
+		_ = rp.checkConsistency(p, func(error) {}) // if it is dropped, the copy repeats its request
 	}
 }
 
 // allAnswer reports whether all other replicas were heard from within an election timeout.
-func (m *RaftMachine) allAnswer(p *peer) bool {
-	return !slices.ContainsFunc(p.region.Peers, func(q *metapb.Peer) bool { return q.Id != p.id && !m.answers(p, q) })
+func (p *peer) allAnswer(r *round) bool {
+	return !slices.ContainsFunc(p.region.Peers, func(q *metapb.Peer) bool { return q.Id != p.id && !p.answers(r, q) })
 }
 
 // agrees handles a comparison in which this replica has the leader's hash. That settles no difference: this
 // replica may be the leader now, or the leader may be a copy of it.
-func (m *RaftMachine) agrees(p *peer) {
+func (rp *repairer) agrees(p *peer) {
 	p.heal.next, p.heal.pause = 0, 0
-	m.tellLeader(p, storemsg.Healing{Step: storemsg.Agrees, Index: p.check.Index, Hash: p.check.Hash})
+	rp.tellLeader(p, storemsg.Healing{Step: storemsg.Agrees, Index: p.check.Index, Hash: p.check.Hash})
 }
 
 // collectAgreement records that a replica has this leader's hash, and confirms all when it was the last one.
-func (m *RaftMachine) collectAgreement(p *peer, from uint64, h storemsg.Healing) {
+func (rp *repairer) collectAgreement(p *peer, from uint64, h storemsg.Healing) {
 	c := &p.confirm
 	if h.Index != p.check.Index || h.Hash != p.check.Hash {
 		return
@@ -112,41 +111,41 @@ func (m *RaftMachine) collectAgreement(p *peer, from uint64, h storemsg.Healing)
 		return
 	}
 	for _, q := range p.region.Peers {
-		m.sendConfirmation(p, q)
+		rp.sendConfirmation(p, q)
 	}
 }
 
 // sendConfirmation tells a replica, which may be this leader's, that the leader's last hash is right.
-func (m *RaftMachine) sendConfirmation(p *peer, to *metapb.Peer) {
+func (rp *repairer) sendConfirmation(p *peer, to *metapb.Peer) {
 	h := storemsg.Healing{Step: storemsg.Confirmed, Index: p.check.Index, Hash: p.check.Hash}
 	if to.Id == p.id {
-		m.takeConfirmation(p, h)
+		rp.takeConfirmation(p, h)
 		return
 	}
-	m.sendHealing(p, to, h)
+	rp.sendHealing(p, to, h)
 }
 
 // takeConfirmation clears the doubts about this replica, if it still has the data that was compared.
-func (m *RaftMachine) takeConfirmation(p *peer, h storemsg.Healing) {
+func (rp *repairer) takeConfirmation(p *peer, h storemsg.Healing) {
 	if h.Index != p.check.Index || h.Hash != p.check.Hash || p.snap.installing {
 		return
 	}
 	p.confirm.requesting = false
-	m.settle(p)
+	rp.settle(p)
 }
 
 // settle records that the replica's last comparison leaves no doubts.
-func (m *RaftMachine) settle(p *peer) {
+func (rp *repairer) settle(p *peer) {
 	h := &p.heal
 	p.confirm.confirmedAt = p.check.Index
 	if p.check.Copied || h.differsAt > 0 {
-		m.toApply(p, apply.Work{RegionID: p.regionID, PeerID: p.id, Finding: &apply.Finding{Index: p.check.Index}})
+		rp.applies.submit(p, apply.Work{Finding: &apply.Finding{Index: p.check.Index}})
 	}
 	if h.differsAt > p.check.Index || h.hasPermit {
 		return
 	}
 	h.differsAt, h.next, h.pause = 0, 0, 0
 	if h.reported {
-		m.reportHealing(p, consistency.Equal, nil)
+		rp.reportHealing(p, consistency.Equal, nil)
 	}
 }

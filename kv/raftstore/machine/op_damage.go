@@ -3,13 +3,9 @@ package machine
 import (
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
-	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
-	"github.com/shoal-kv/shoal/kv/raftstore/machine/rules"
-	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/proto/region"
-	"github.com/shoal-kv/shoal/raft"
 )
 
 // A damaged replica is one whose data cannot be trusted: the engine cannot read it, or an administrator has
@@ -46,9 +42,20 @@ type ReportDamage struct {
 
 func (ReportDamage) JobRegion() uint64 { return 0 }
 
+// repairer finds replicas with wrong data (op_hash.go, op_heal.go, op_confirm.go), and replaces that data.
+// Its state is in peer.damage, peer.check, peer.heal and peer.confirm.
+type repairer struct {
+	*round
+	peers     *roster
+	applies   *lazyApply
+	writes    *proposer
+	logs      *compactor
+	snapshots *snapshotter
+	handover  *handover
+}
+
 // damage is the mark of a damaged peer.
 type damage struct {
-	passive
 	// reason describes the damage. It is empty if the data is not damaged.
 	reason string
 	// term is the only term in which the mark is valid, or 0 if it is valid in all (op_heal.go).
@@ -58,11 +65,9 @@ type damage struct {
 	stuck, keepsLog, renewed bool
 }
 
-func (d *damage) busy(*peer) bool { return d.reason != "" }
-
-func (m *RaftMachine) handleDamaged(mail Damaged) {
-	p := m.peers[mail.RegionID]
-	if p == nil || p.id != mail.PeerID || p.ending || !p.initialized() {
+func (rp *repairer) handleDamaged(mail Damaged) {
+	p := rp.peers.live(mail.RegionID, mail.PeerID)
+	if p == nil || !p.initialized() {
 		return // without data nothing is damaged, and the peer waits for a snapshot
 	}
 	p.damage.stuck = p.damage.stuck || mail.Stuck
@@ -73,11 +78,13 @@ func (m *RaftMachine) handleDamaged(mail Damaged) {
 		return
 	}
 	p.damage.reason, p.damage.term = mail.Reason, mail.Term
-	m.effects.Jobs = append(m.effects.Jobs, ReportDamage{RegionID: p.regionID, PeerID: p.id, Reason: mail.Reason})
-	p.reads.abandon(m, p, p.damaged()) // here, readers are answered before writers
-	m.abandon(p, p.damaged())
-	m.repair(p)
-	m.markDirty(p)
+	rp.run(ReportDamage{RegionID: p.regionID, PeerID: p.id, Reason: mail.Reason})
+	p.reads.abandon(rp.round, p.damaged())
+	rp.writes.abandonWaiting(p, p.damaged()) // the peer still applies the proposed writes, and answers them then
+	p.split.abandon(rp.round, p.damaged())
+	p.size.Forget(p.region.RegionEpoch.GetVersion()) // a measurement may have found the damage
+	rp.repair(p)
+	rp.peers.markDirty(p)
 }
 
 // damaged returns the error for clients, or nil if the data is not damaged.
@@ -96,23 +103,23 @@ func damagedError(r *metapb.Region, self uint64, leader *metapb.Peer) error {
 }
 
 // repair requests a snapshot for a marked peer. A marked leader first transfers its leadership.
-func (m *RaftMachine) repair(p *peer) {
+func (rp *repairer) repair(p *peer) {
 	switch {
 	case p.damage.reason == "" || p.removed:
-		m.keepLog(p, false)
+		rp.keepLog(p, false)
 	case p.isLeader():
-		m.keepLog(p, false)
-		m.handOver(p, nil)
+		rp.keepLog(p, false)
+		rp.handover.handOver(p, nil)
 	case p.damage.term != 0 && p.damage.term != p.term() && p.snap.offered == nil && !p.snap.installing && !p.reloads():
-		m.voidMark(p)
-	case p.ticks%uint64(m.cfg.HeartbeatTicks) == 0 && p.snap.offered == nil && !p.snap.installing:
-		m.keepLog(p, m.overLimits(p) == 0 || m.fitsRecovery(p, p.log.bytes.size()))
+		rp.voidMark(p)
+	case p.ticks%uint64(rp.cfg.HeartbeatTicks) == 0 && p.snap.offered == nil && !p.snap.installing:
+		rp.keepLog(p, rp.logs.overLimits(p) == 0 || rp.logs.fitsRecovery(p, p.log.bytes.size()))
 		p.node.RequestSnapshot() // does nothing without a leader; the next tick tries again
 	}
 }
 
 // keepLog sets whether the peer's log is kept and not compacted.
-func (m *RaftMachine) keepLog(p *peer, keep bool) {
+func (rp *repairer) keepLog(p *peer, keep bool) {
 	if p.damage.keepsLog == keep {
 		return
 	}
@@ -121,7 +128,7 @@ func (m *RaftMachine) keepLog(p *peer, keep bool) {
 	if keep {
 		order = apply.KeepLog
 	}
-	m.toApply(p, apply.Work{RegionID: p.regionID, PeerID: p.id, Log: order})
+	rp.applies.submit(p, apply.Work{Log: order})
 }
 
 // renew replaces a marked peer's data with a snapshot whose range is reserved, and reports whether it does.
@@ -130,74 +137,34 @@ func (m *RaftMachine) keepLog(p *peer, keep bool) {
 //   - The snapshot is from the leader of the peer's term. After a late one, the peer may lead by itself.
 //   - The peer's durable log continues the snapshot. No entries are written during the install, and data that
 //     is ahead of the log on disk looks like a log that has lost entries.
-func (m *RaftMachine) renew(p *peer, msg *eraftpb.Message) bool {
+func (rp *repairer) renew(p *peer, msg *eraftpb.Message) bool {
 	at, log := snapshotEntryID(msg.Snapshot), p.node.Raft.RaftLog
 	if msg.MsgType != eraftpb.MessageType_MsgSnapshot || p.damage.reason == "" || p.removed ||
 		msg.Term != p.term() || p.damage.term != 0 && p.damage.term != msg.Term ||
 		at.Index > min(log.Committed(), log.Stabled()) || at.Index < p.log.truncated.Index {
 		return false
 	}
-	var data raft_serverpb.RaftSnapshotData
-	if err := data.Unmarshal(msg.Snapshot.Data); err != nil {
-		panic("machine: cannot decode a snapshot that receiveSnapshot has checked: " + err.Error())
-	}
-	merge, _ := rules.MergeStateOf(&data) // receiveSnapshot has checked it, too
-	gaps, _ := gap.OfSnapshot(msg.Snapshot.Data)
-	p.snap.installing, p.snap.at = true, at
-	m.toApply(p, apply.Work{
-		RegionID: p.regionID, PeerID: p.id,
-		Install: &apply.Installation{
-			Region: data.Region, At: at, Merge: merge, Records: data.MergedRecords, Absorbs: p.snap.absorbs, KeepsLog: true,
-			Gaps: gaps,
-		},
-	})
-	m.markDirty(p)
+	rp.snapshots.replaceData(p, msg.Snapshot, true)
+	rp.peers.markDirty(p)
 	return true
 }
 
 // handleRenewed loads the peer again, with the snapshot's data and the log after it.
-func (m *RaftMachine) handleRenewed(mail apply.Renewed) {
-	p := m.peers[mail.RegionID]
-	if p == nil || p.id != mail.PeerID || p.ending {
+func (rp *repairer) handleRenewed(mail apply.Renewed) {
+	p := rp.peers.live(mail.RegionID, mail.PeerID)
+	if p == nil {
 		return
 	}
-	m.dropReceived(p.regionID, mail.At)
+	rp.dropReceived(p.regionID, mail.At)
 	if mail.Refused {
 		p.snap.installing = false
-		m.effects.Mail = append(m.effects.Mail, Addressed{Store: true, Mail: releaseRange{p.regionID}})
-		m.markDirty(p)
+		rp.tellStore(releaseRange{p.regionID})
+		rp.peers.markDirty(p)
 		return
 	}
-	m.healed(p)
+	rp.healed(p)
 	p.damage.reason, p.damage.stuck, p.damage.renewed = "", false, true
-	m.reload(p)
-}
-
-// handOver transfers the leadership to the follower with the longest log, among those that may lead and that
-// have answered recently. Otherwise it could choose a failed one again and again. Among equals the choice
-// changes with the term, because some may be damaged too. may, if not nil, reports whether a follower may be
-// chosen.
-func (m *RaftMachine) handOver(p *peer, may func(*metapb.Peer) bool) {
-	if p.node.Raft.LeadTransferee() != raft.None {
-		return
-	}
-	progress := p.node.GetProgress()
-	better := func(a, b *metapb.Peer) bool {
-		if m.hasBacklog(a) != m.hasBacklog(b) {
-			return m.hasBacklog(b)
-		}
-		return progress[a.Id].Match > progress[b.Id].Match
-	}
-	var best *metapb.Peer
-	for i := range p.region.Peers {
-		q := p.region.Peers[(uint64(i)+p.term())%uint64(len(p.region.Peers))]
-		if q.Id != p.id && m.checkTransferee(p, q.Id) == nil && (may == nil || may(q)) && (best == nil || better(q, best)) {
-			best = q
-		}
-	}
-	if best != nil {
-		p.node.TransferLeader(best.Id)
-	}
+	p.reload(rp.round)
 }
 
 // noteSnapshotRequest records the minimum index of the next snapshot, which a follower has requested.

@@ -202,7 +202,7 @@ func TestADamagedFollowerDoesNotGoBackBehindALoad(t *testing.T) {
 	g.run(leader(snapshotOf(t, threeRegion(), &log[1])))
 	require.False(t, g.reload(nil))
 	require.True(t, g.views[1].Damaged)
-	require.Equal(t, load.Index, g.raft.peers[1].applied.Index)
+	require.Equal(t, load.Index, g.raft.peers.find(1).applied.Index)
 
 	loaded := region.Clone(threeRegion())
 	loaded.RegionEpoch.Version++
@@ -248,7 +248,7 @@ func TestASnapshotForADamagedFollower(t *testing.T) {
 	g := newRig(t, threeRegion())
 	g.lead()
 	last := g.views[1].Log.Last
-	p := g.raft.peers[1]
+	p := g.raft.peers.find(1)
 	p.log.snapshot = &eraftpb.Snapshot{Metadata: &eraftpb.SnapshotMetadata{Index: last - 1, Term: logstore.InitTerm}}
 	g.rounds = nil
 	g.run(Step{&raft_serverpb.RaftMessage{
@@ -280,10 +280,10 @@ func TestACompactionDuringAnInstallWritesNoNewTerm(t *testing.T) {
 	later := leader(heartbeat)
 	heartbeat.Term = 8
 	g.run(later)
-	require.EqualValues(t, 8, g.raft.peers[1].term())
+	require.EqualValues(t, 8, g.raft.peers.find(1).term())
 	g.run(StateSynced{RegionID: 1, PeerID: 11, CompactTo: logstore.InitIndex + 1})
 	require.True(t, g.reload(log))
-	require.EqualValues(t, 7, g.raft.peers[1].term(), "the last term that was synced")
+	require.EqualValues(t, 7, g.raft.peers.find(1).term(), "the last term that was synced")
 }
 
 // A new leader's entries replace others in raft's memory, and an install begins before they are written. A

@@ -73,12 +73,12 @@ func TestFullDisksRefuseData(t *testing.T) {
 					Message:     &eraftpb.Message{MsgType: eraftpb.MessageType_MsgHeartbeatResponse},
 				}})
 			}
-			p := g.raft.peers[1]
+			p := g.raft.peers.find(1)
 			if c.silent != 0 {
 				p.ticks += uint64(testConfig(1).ElectionTicks) + 1
 				p.members.noteHeard(12, p.ticks)
 			}
-			err := g.raft.checkRoom(p,
+			err := g.raft.writes.checkRoom(p,
 				&entry.Part{Kind: entry.Write, Body: entry.AppendOp(nil, entry.Put, engine.Default, []byte("a"), nil)}, roomy)
 			if c.refused == nil {
 				require.NoError(t, err)
@@ -138,7 +138,7 @@ func TestFullFollowerTakesDeletes(t *testing.T) {
 			require.NotEmpty(t, g.sent)
 			require.Equal(t, c.usage, g.sent[len(g.sent)-1].DiskUsage, "the leader hears of it")
 		}
-		require.Equal(t, last, g.raft.peers[1].node.Raft.RaftLog.LastIndex(), "%s, %d", c.usage, c.op)
+		require.Equal(t, last, g.raft.peers.find(1).node.Raft.RaftLog.LastIndex(), "%s, %d", c.usage, c.op)
 	}
 }
 
@@ -156,9 +156,9 @@ func TestSleepersTellOfTheDisk(t *testing.T) {
 			heartbeat.FromPeer.StoreId = 2
 			g.run(Step{heartbeat})
 		}
-		p := g.raft.peers[1]
+		p := g.raft.peers.find(1)
 		for _, u := range []disk_usage.DiskUsage{almostFull, alreadyFull, roomy} {
-			g.raft.hibernate(p)
+			g.raft.hibernator.hibernate(p)
 			g.sent = nil
 			g.run(DiskUsage{Usage: u})
 			require.NotEmpty(t, g.sent)
@@ -170,7 +170,7 @@ func TestSleepersTellOfTheDisk(t *testing.T) {
 					require.Equal(t, raft_serverpb.ExtraMessageType_MsgRegionWakeUp, m.ExtraMsg.GetType())
 				}
 			}
-			g.raft.hibernate(p)
+			g.raft.hibernator.hibernate(p)
 			g.sent = nil
 			g.run(DiskUsage{Usage: u})
 			require.Empty(t, g.sent, "no news")
@@ -210,7 +210,7 @@ func TestFullFollowerAcknowledgesWhatItHas(t *testing.T) {
 	require.EqualValues(t, 1, acknowledged(entryOf(1, entry.Put)), "the first acknowledgement was lost")
 	require.EqualValues(t, 2, acknowledged(entryOf(1, entry.Put), entryOf(2, entry.Delete)))
 	require.EqualValues(t, 2, acknowledged(entryOf(1, entry.Put), entryOf(2, entry.Delete), entryOf(3, entry.Put)))
-	require.EqualValues(t, logstore.InitIndex+2, g.raft.peers[1].node.Raft.RaftLog.LastIndex())
+	require.EqualValues(t, logstore.InitIndex+2, g.raft.peers.find(1).node.Raft.RaftLog.LastIndex())
 }
 
 // A write that ends a transaction is accepted on full disks. A write whose client allows it is accepted while
@@ -230,8 +230,8 @@ func TestWritesAllowedOnFullDisks(t *testing.T) {
 		{alreadyFull, almostFull},
 	} {
 		for store := range uint64(3) {
-			g.raft.fullDisks = diskUsages{store + 1: c.usage, (store+1)%3 + 1: c.usage}
-			err := g.raft.checkRoom(g.raft.peers[1], put, c.allowed)
+			setUsages(g.raft, diskUsages{store + 1: c.usage, (store+1)%3 + 1: c.usage})
+			err := g.raft.writes.checkRoom(g.raft.peers.find(1), put, c.allowed)
 			require.Equal(t, c.usage <= c.allowed, err == nil, "%+v: %v", c, err)
 		}
 	}
@@ -254,9 +254,9 @@ func TestLeaderNeedsTheReserve(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			g := newRig(t, threeRegion())
 			g.lead()
-			p := g.raft.peers[1]
+			p := g.raft.peers.find(1)
 			for i, u := range c.others {
-				g.raft.fullDisks.set(uint64(2+i), u)
+				g.raft.disks.SetUsage(uint64(2+i), u)
 			}
 			if c.silent {
 				p.ticks += uint64(testConfig(1).ElectionTicks) + 1
@@ -295,8 +295,8 @@ func TestFullFollowerSpendsItsReserve(t *testing.T) {
 			storemsg.SetNeedsReserve(msg)
 		}
 		g.run(Step{msg})
-		taken = g.raft.peers[1].node.Raft.RaftLog.LastIndex() > last
-		last = g.raft.peers[1].node.Raft.RaftLog.LastIndex()
+		taken = g.raft.peers.find(1).node.Raft.RaftLog.LastIndex() > last
+		last = g.raft.peers.find(1).node.Raft.RaftLog.LastIndex()
 		return taken
 	}
 	g.run(DiskUsage{Usage: alreadyFull, Spare: 2500})
@@ -322,7 +322,7 @@ func TestFullDisksRefuseWaitingWrites(t *testing.T) {
 			var waits, comes error
 			g.run(g.put("b", 1, func(err error) { waits = err }))
 			for _, store := range full {
-				g.raft.fullDisks.set(store, almostFull)
+				g.raft.disks.SetUsage(store, almostFull)
 			}
 			g.run(g.put("c", 1, func(err error) { comes = err }))
 			require.Equal(t, &region.DiskFullError{RegionID: 1, StoreIDs: full}, comes, "at once")

@@ -67,68 +67,75 @@ type HashCheck struct {
 	Differs bool `json:"differs"`
 }
 
-func (m *RaftMachine) checkConsistency(p *peer, done func(error)) error {
-	cmd := entry.Part{Kind: entry.ComputeHash, Epoch: entry.EpochOf(p.region.RegionEpoch)}
+func (rp *repairer) checkConsistency(p *peer, done func(error)) error {
+	cmd := p.part(entry.ComputeHash, nil)
 	if err := p.node.Propose(entry.Encode(cmd)); err != nil {
 		return errors.Annotatef(err, "region %d: cannot compare its replicas now", p.regionID)
 	}
-	m.await(p, done)
+	rp.writes.pend(p, []func(error){done}, 0)
 	return nil
 }
 
-func (m *RaftMachine) handleHashComputed(mail HashComputed) {
-	p := m.peers[mail.RegionID]
-	if p == nil || p.id != mail.PeerID || p.ending || !mail.OK {
+func (rp *repairer) handleHashComputed(mail HashComputed) {
+	p := rp.peers.live(mail.RegionID, mail.PeerID)
+	if p == nil || !mail.OK {
 		return
 	}
 	p.check.Index, p.check.Hash, p.check.Copied = mail.Index, mail.Hash, mail.Copied
 	if p.isLeader() {
-		cmd := entry.Part{
-			Kind: entry.VerifyHash, Epoch: entry.EpochOf(p.region.RegionEpoch),
-			Body: entry.EncodeVerifyHash(mail.Index, mail.Hash),
-		}
+		cmd := p.part(entry.VerifyHash, entry.EncodeVerifyHash(mail.Index, mail.Hash))
 		_ = p.node.Propose(entry.Encode(cmd)) // if it is dropped, another comparison follows
 	}
 	if mail.Index == p.heal.partsAt {
-		m.reportHash(p, storemsg.Healing{Hash: mail.Hash, Parts: mail.Parts, Copied: mail.Copied})
+		rp.reportHash(p, storemsg.Healing{Hash: mail.Hash, Parts: mail.Parts, Copied: mail.Copied})
 	}
-	m.compareHashes(p)
-	m.markDirty(p)
+	rp.compareHashes(p)
+	rp.peers.markDirty(p)
 }
 
-func (m *RaftMachine) afterVerify(p *peer, v *apply.Verdict) {
-	p.check.LeaderIndex, p.check.LeaderHash = v.Index, v.Hash
-	m.compareHashes(p)
+// afterHashes takes what applied entries have shown about the comparison of the replicas.
+func (rp *repairer) afterHashes(p *peer, res *apply.Results) {
+	if res.HashAt > 0 {
+		p.check.Asked = res.HashAt
+	}
+	if res.DiffersAt > p.confirm.confirmedAt { // a split or a merge may have brought it
+		p.heal.differsAt = max(p.heal.differsAt, res.DiffersAt)
+	}
+	if v := res.Verify; v != nil {
+		p.check.LeaderIndex, p.check.LeaderHash = v.Index, v.Hash
+		rp.compareHashes(p)
+	}
 }
 
-func (m *RaftMachine) compareHashes(p *peer) {
+func (rp *repairer) compareHashes(p *peer) {
 	c := &p.check
 	if c.Index == 0 || c.Index != c.LeaderIndex {
 		return
 	}
 	c.Differs = c.Hash != c.LeaderHash
 	if !c.Differs {
-		m.agrees(p)
+		rp.agrees(p)
 		return
 	}
-	m.effects.Jobs = append(m.effects.Jobs, ReportDifference{RegionID: p.regionID, PeerID: p.id, Check: *c})
-	m.differs(p)
+	rp.run(ReportDifference{RegionID: p.regionID, PeerID: p.id, Check: *c})
+	rp.differs(p)
 }
 
 // compareNext starts the comparison of the next regions, whether they hibernate or not. Each region is
 // compared once in HashTicks. The comparisons are evenly distributed, because a store must not read all of
 // its data at once. Each start of the store begins with another region, so that a store that restarts often
 // still compares all of them.
-func (m *RaftMachine) compareNext() {
-	every, n := m.cfg.HashTicks, uint64(len(m.order))
+func (rp *repairer) compareNext() {
+	peers := rp.peers.all()
+	every, n := rp.cfg.HashTicks, uint64(len(peers))
 	if every == 0 || n == 0 {
 		return
 	}
-	at := m.cfg.Seed%every + m.ticks
+	at := rp.cfg.Seed%every + rp.ticks
 	for i := (at - 1) * n / every; i < at*n/every; i++ {
-		if p := m.peers[m.order[i%n]]; p.isLeader() && !p.ending && !p.merge.yielded {
-			m.markDirty(p)
-			_ = m.checkConsistency(p, func(error) {}) // if it is dropped, the next interval repeats it
+		if p := peers[i%n]; p.isLeader() && !p.ending && !p.merge.yielded {
+			rp.peers.markDirty(p)
+			_ = rp.checkConsistency(p, func(error) {}) // if it is dropped, the next interval repeats it
 		}
 	}
 }

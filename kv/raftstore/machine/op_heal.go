@@ -2,7 +2,6 @@ package machine
 
 import (
 	"github.com/pingcap/kvproto/pkg/metapb"
-	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
@@ -32,7 +31,6 @@ import (
 
 // healing is a peer's state while a replica that differs is found and rebuilt.
 type healing struct {
-	passive
 	// next is the tick at which a replica that differs from its leader reports this again, and pause the time
 	// until the report after that. Both are 0 if it does not differ.
 	next, pause uint64
@@ -80,93 +78,86 @@ type ReportHealing struct {
 
 func (ReportHealing) JobRegion() uint64 { return 0 }
 
-func (h *healing) busy(*peer) bool {
+func (h *healing) busy() bool {
 	return h.next > 0 || h.collecting || h.order != nil || h.hasPermit || h.unreported()
 }
 
 func (h *healing) unreported() bool { return h.differsAt > 0 && !h.reported }
 
-func (m *RaftMachine) reportHealing(p *peer, outcome consistency.Outcome, keys *consistency.Span) {
+func (rp *repairer) reportHealing(p *peer, outcome consistency.Outcome, keys *consistency.Span) {
 	p.heal.reported = outcome.Open()
-	m.effects.Jobs = append(m.effects.Jobs,
-		ReportHealing{RegionID: p.regionID, PeerID: p.id, Outcome: outcome, Keys: keys})
+	rp.run(ReportHealing{RegionID: p.regionID, PeerID: p.id, Outcome: outcome, Keys: keys})
 }
 
 // differs handles a comparison that has shown that this replica differs from the leader's. After a comparison
 // in parts, the leader sends its verdict without a report.
-func (m *RaftMachine) differs(p *peer) {
+func (rp *repairer) differs(p *peer) {
 	h := &p.heal
 	h.differsAt = max(h.differsAt, p.check.Index)
 	finding := &apply.Finding{Index: p.check.Index, Differs: true}
-	m.toApply(p, apply.Work{RegionID: p.regionID, PeerID: p.id, Finding: finding})
+	rp.applies.submit(p, apply.Work{Finding: finding})
 	if !h.reported || h.partsAt != p.check.Index {
-		m.announceDifference(p)
+		rp.announceDifference(p)
 	}
 }
 
 // announceDifference shows a difference to the administrators, and schedules the reports to the leader.
-func (m *RaftMachine) announceDifference(p *peer) {
+func (rp *repairer) announceDifference(p *peer) {
 	h := &p.heal
-	if !m.cfg.AutoRepair {
-		m.reportHealing(p, consistency.Unrepaired, nil)
+	if !rp.cfg.AutoRepair {
+		rp.reportHealing(p, consistency.Unrepaired, nil)
 		return
 	}
 	if !h.reported {
-		m.reportHealing(p, consistency.Found, nil)
+		rp.reportHealing(p, consistency.Found, nil)
 	}
 	if h.next == 0 {
-		h.next, h.pause = p.ticks+1, firstPause*uint64(m.cfg.ElectionTicks)
+		h.next, h.pause = p.ticks+1, firstPause*uint64(rp.cfg.ElectionTicks)
 	}
 }
 
 // heal runs at each tick.
-func (m *RaftMachine) heal(p *peer) {
+func (rp *repairer) heal(p *peer) {
 	h := &p.heal
-	if h.collecting && (!p.isLeader() || p.ticks-h.begun > collectFor*uint64(m.cfg.ElectionTicks)) {
+	if h.collecting && (!p.isLeader() || p.ticks-h.begun > collectFor*uint64(rp.cfg.ElectionTicks)) {
 		h.collecting, h.reports, h.timeout = false, nil, 0
 	}
 	if h.unreported() { // it was found before a restart, a split or a merge
-		m.announceDifference(p)
+		rp.announceDifference(p)
 	}
 	if h.next > 0 && p.isLeader() && h.startedIn != p.term() {
 		// This peer differed from the previous leader, and now leads itself. It starts the comparison at once. If
 		// it waited for its next report, a balancer could return the leadership to the wrong replica first, which
 		// would then never be rebuilt.
-		m.compareInParts(p)
+		rp.compareInParts(p)
 	}
 	if h.next == 0 || p.ticks < h.next || h.order != nil || p.damage.reason != "" {
 		return
 	}
-	if !m.cfg.AutoRepair || h.pause > lastPause*uint64(m.cfg.ElectionTicks) {
+	if !rp.cfg.AutoRepair || h.pause > lastPause*uint64(rp.cfg.ElectionTicks) {
 		h.next, h.pause = 0, 0 // the next regular comparison begins again
-		m.reportHealing(p, consistency.Unrepaired, nil)
+		rp.reportHealing(p, consistency.Unrepaired, nil)
 		return
 	}
 	h.next, h.pause = p.ticks+h.pause, 2*h.pause
-	if p.isLeader() {
-		m.compareInParts(p)
-	} else if lead := p.leader(); lead != nil {
-		m.sendHealing(p, lead, storemsg.Healing{Step: storemsg.Differs})
-	}
+	rp.tellLeader(p, storemsg.Healing{Step: storemsg.Differs})
 }
 
-func (m *RaftMachine) sendHealing(p *peer, to *metapb.Peer, h storemsg.Healing) {
+func (rp *repairer) sendHealing(p *peer, to *metapb.Peer, h storemsg.Healing) {
 	h.Term = p.term()
-	msg := &raft_serverpb.RaftMessage{
-		RegionId: p.regionID, FromPeer: p.self(m.cfg.StoreID), ToPeer: to, RegionEpoch: p.region.RegionEpoch,
-	}
+	msg := p.messageTo(rp.cfg.StoreID, to)
 	h.Put(msg)
-	m.effects.Send = append(m.effects.Send, msg)
+	rp.send(msg)
 }
 
 // handleHealing handles a message of this operation from another peer of the region.
-func (m *RaftMachine) handleHealing(p *peer, from *metapb.Peer, h storemsg.Healing) {
+func (rp *repairer) handleHealing(p *peer, from *metapb.Peer, h storemsg.Healing) {
 	if h.Term != p.term() || !p.initialized() || p.ending || p.merge.yielded {
 		return
 	}
-	m.markDirty(p)
+	rp.peers.markDirty(p)
 	if p.isLeader() {
-		m.handleAsLeader(p, from.GetId(), h)
+		rp.handleAsLeader(p, from.GetId(), h)
 		return
 	}
 	if from.GetId() != p.node.Raft.Lead {
@@ -174,70 +165,67 @@ func (m *RaftMachine) handleHealing(p *peer, from *metapb.Peer, h storemsg.Heali
 	}
 	switch h.Step {
 	case storemsg.HashInParts:
-		m.hashInParts(p, h.Index)
+		rp.hashInParts(p, h.Index)
 	case storemsg.Rebuild, storemsg.NoMajority:
-		m.takeVerdict(p, h)
+		rp.takeVerdict(p, h)
 	case storemsg.Confirmed:
-		m.takeConfirmation(p, h)
+		rp.takeConfirmation(p, h)
 	}
 }
 
 // handleAsLeader handles a message to the region's leader.
-func (m *RaftMachine) handleAsLeader(p *peer, from uint64, h storemsg.Healing) {
+func (rp *repairer) handleAsLeader(p *peer, from uint64, h storemsg.Healing) {
 	switch h.Step {
 	case storemsg.Differs:
-		m.compareInParts(p)
+		rp.compareInParts(p)
 	case storemsg.ReportHash:
-		m.collect(p, hashReport{from, h})
+		rp.collect(p, hashReport{from, h})
 	case storemsg.Agrees:
-		m.collectAgreement(p, from, h)
+		rp.collectAgreement(p, from, h)
 	case storemsg.Copied:
-		m.compareCopy(p, h.Rebuilt)
+		rp.compareCopy(p, h.Rebuilt)
 	}
 }
 
 // compareInParts starts the comparison that shows which replica is wrong, if every replica can answer.
-func (m *RaftMachine) compareInParts(p *peer) {
+func (rp *repairer) compareInParts(p *peer) {
 	h := &p.heal
-	if h.collecting && p.ticks-h.begun < h.timeout || !m.cfg.AutoRepair || p.damage.reason != "" || !m.allAnswer(p) {
+	underWay := h.collecting && p.ticks-h.begun < h.timeout
+	if underWay || !rp.cfg.AutoRepair || p.damage.reason != "" || !p.allAnswer(rp.round) {
 		return
 	}
-	if m.checkConsistency(p, func(error) {}) != nil {
+	if rp.checkConsistency(p, func(error) {}) != nil {
 		return // the follower repeats its report
 	}
 	index := p.node.Raft.RaftLog.LastIndex()
 	for _, q := range p.region.Peers { // these messages leave before the entry does
 		if q.Id != p.id {
-			m.sendHealing(p, q, storemsg.Healing{Step: storemsg.HashInParts, Index: index})
+			rp.sendHealing(p, q, storemsg.Healing{Step: storemsg.HashInParts, Index: index})
 		}
 	}
 	h.collecting, h.begun, h.startedIn, h.reports = true, p.ticks, p.term(), nil
-	h.timeout = max(2*h.timeout, firstPause*uint64(m.cfg.ElectionTicks))
-	m.hashInParts(p, index)
+	h.timeout = max(2*h.timeout, firstPause*uint64(rp.cfg.ElectionTicks))
+	rp.hashInParts(p, index)
 }
 
 // hashInParts prepares this replica for the comparison in parts at an index.
-func (m *RaftMachine) hashInParts(p *peer, index uint64) {
+func (rp *repairer) hashInParts(p *peer, index uint64) {
 	p.heal.partsAt = index
 	if p.damage.reason != "" {
-		m.reportHash(p, storemsg.Healing{Damaged: true})
+		rp.reportHash(p, storemsg.Healing{Damaged: true})
 		return
 	}
-	m.toApply(p, apply.Work{RegionID: p.regionID, PeerID: p.id, HashParts: index})
+	rp.applies.submit(p, apply.Work{HashParts: index})
 }
 
 // reportHash reports this replica's hash of the comparison in parts to the leader.
-func (m *RaftMachine) reportHash(p *peer, h storemsg.Healing) {
+func (rp *repairer) reportHash(p *peer, h storemsg.Healing) {
 	h.Step, h.Index = storemsg.ReportHash, p.heal.partsAt
-	if p.isLeader() {
-		m.collect(p, hashReport{p.id, h})
-	} else if lead := p.leader(); lead != nil {
-		m.sendHealing(p, lead, h)
-	}
+	rp.tellLeader(p, h)
 }
 
 // collect records a replica's hash, and judges when it was the last one.
-func (m *RaftMachine) collect(p *peer, r hashReport) {
+func (rp *repairer) collect(p *peer, r hashReport) {
 	h := &p.heal
 	if !h.collecting || r.Index != h.partsAt || h.reportOf(r.peerID) != nil {
 		return
@@ -252,7 +240,7 @@ func (m *RaftMachine) collect(p *peer, r hashReport) {
 			return
 		}
 	}
-	m.judge(p)
+	rp.judge(p)
 	h.collecting, h.reports, h.timeout = false, nil, 0
 }
 
@@ -266,7 +254,7 @@ func (h *healing) reportOf(peerID uint64) *hashReport {
 }
 
 // judge decides what happens to the replicas that differ. All of them have reported their hashes.
-func (m *RaftMachine) judge(p *peer) {
+func (rp *repairer) judge(p *peer) {
 	h := &p.heal
 	var votes []consistency.Vote[uint64]
 	for _, q := range p.region.Peers {
@@ -276,12 +264,12 @@ func (m *RaftMachine) judge(p *peer) {
 	own := h.reportOf(p.id)
 	right, agreed := consistency.Proven(votes, len(votes))
 	if agreed && own.Hash != right {
-		m.handOver(p, func(q *metapb.Peer) bool { return h.reportOf(q.Id).Hash == right })
+		rp.handover.handOver(p, func(q *metapb.Peer) bool { return h.reportOf(q.Id).Hash == right })
 		return
 	}
 	for _, q := range p.region.Peers {
 		if agreed && h.reportOf(q.Id).Hash == right && p.check.Index == h.partsAt {
-			m.sendConfirmation(p, q)
+			rp.sendConfirmation(p, q)
 		}
 	}
 	for _, q := range p.region.Peers {
@@ -294,7 +282,7 @@ func (m *RaftMachine) judge(p *peer) {
 		if agreed {
 			verdict.Step = storemsg.Rebuild
 		}
-		m.sendHealing(p, q, verdict)
+		rp.sendHealing(p, q, verdict)
 		if agreed {
 			return
 		}
@@ -302,73 +290,73 @@ func (m *RaftMachine) judge(p *peer) {
 }
 
 // takeVerdict handles the leader's verdict about this replica, which differs from the leader's.
-func (m *RaftMachine) takeVerdict(p *peer, v storemsg.Healing) {
+func (rp *repairer) takeVerdict(p *peer, v storemsg.Healing) {
 	h := &p.heal
 	if p.check.Index != v.Index || p.damage.reason != "" || h.order != nil {
 		return
 	}
-	if v.Step == storemsg.NoMajority || !m.cfg.AutoRepair {
+	if v.Step == storemsg.NoMajority || !rp.cfg.AutoRepair {
 		outcome := consistency.Unrepaired
 		if v.Step == storemsg.NoMajority {
 			outcome = consistency.NoMajority
 		}
 		h.next, h.pause = 0, 0
-		m.reportHealing(p, outcome, v.Keys)
+		rp.reportHealing(p, outcome, v.Keys)
 		return
 	}
 	h.order = &v
-	m.effects.Mail = append(m.effects.Mail, Addressed{Store: true, Mail: awaitRebuild{p.regionID, p.id}})
+	rp.tellStore(awaitRebuild{p.regionID, p.id})
 }
 
 // handleRebuildPermit begins the rebuild, if the order is still valid.
-func (m *RaftMachine) handleRebuildPermit(mail rebuildPermit) {
-	p := m.peers[mail.RegionID]
-	if p == nil || p.id != mail.PeerID || p.ending || p.heal.order == nil {
-		m.effects.Mail = append(m.effects.Mail, Addressed{Store: true, Mail: rebuildEnded(mail)})
+func (rp *repairer) handleRebuildPermit(mail rebuildPermit) {
+	p := rp.peers.live(mail.RegionID, mail.PeerID)
+	if p == nil || p.heal.order == nil {
+		rp.tellStore(rebuildEnded(mail))
 		return
 	}
 	h := &p.heal
 	v := h.order
 	h.order, h.hasPermit = nil, true
-	if v.Term != p.term() || v.Index != p.check.Index || p.damage.reason != "" || !m.cfg.AutoRepair {
-		m.releasePermit(p) // the replica repeats its report
+	if v.Term != p.term() || v.Index != p.check.Index || p.damage.reason != "" || !rp.cfg.AutoRepair {
+		rp.releasePermit(p) // the replica repeats its report
 		return
 	}
-	m.reportHealing(p, consistency.Rebuilding, v.Keys)
-	m.handleDamaged(Damaged{
+	rp.reportHealing(p, consistency.Rebuilding, v.Keys)
+	rp.handleDamaged(Damaged{
 		RegionID: p.regionID, PeerID: p.id, Term: v.Term, Reason: "it differs from a majority of the replicas",
 	})
 }
 
 // releasePermit lets the store rebuild its next replica.
-func (m *RaftMachine) releasePermit(p *peer) {
+func (rp *repairer) releasePermit(p *peer) {
 	if p.heal.hasPermit {
 		p.heal.hasPermit = false
-		m.effects.Mail = append(m.effects.Mail, Addressed{Store: true, Mail: rebuildEnded{p.regionID, p.id}})
+		rp.tellStore(rebuildEnded{p.regionID, p.id})
 	}
 }
 
 // voidMark cancels the rebuild that the leader of an earlier term has ordered. The new leader may be the
 // wrong replica, so its data must not replace this one's without another comparison (S27: only a leader that
 // agrees with the majority is copied).
-func (m *RaftMachine) voidMark(p *peer) {
+func (rp *repairer) voidMark(p *peer) {
 	p.damage.reason, p.damage.term = "", 0
-	m.keepLog(p, false)
-	m.releasePermit(p)
-	m.reportHealing(p, consistency.Interrupted, nil)
-	p.heal.next, p.heal.pause = p.ticks+1, firstPause*uint64(m.cfg.ElectionTicks)
+	rp.keepLog(p, false)
+	rp.releasePermit(p)
+	rp.reportHealing(p, consistency.Interrupted, nil)
+	p.heal.next, p.heal.pause = p.ticks+1, firstPause*uint64(rp.cfg.ElectionTicks)
 }
 
 // healed handles the replacement of a replica's data, before its mark of damage is removed. A replica that
 // lags gets a snapshot without any verdict, and its data may have been the right one.
-func (m *RaftMachine) healed(p *peer) {
+func (rp *repairer) healed(p *peer) {
 	differed := p.heal.hasPermit || p.heal.differsAt > 0
 	if differed && p.damage.reason != "" {
-		m.reportHealing(p, consistency.Rebuilt, nil)
+		rp.reportHealing(p, consistency.Rebuilt, nil)
 	} else if differed {
-		m.reportHealing(p, consistency.Overwritten, nil)
+		rp.reportHealing(p, consistency.Overwritten, nil)
 	}
-	m.releasePermit(p)
+	rp.releasePermit(p)
 	p.heal = healing{}
 	p.noteCopy(differed)
 }

@@ -21,7 +21,7 @@ func healingRig(t *testing.T, r *metapb.Region) *rig {
 
 // step returns a message of another peer of region 1, in the present term.
 func (g *rig) step(from uint64, h storemsg.Healing) Mail {
-	h.Term = g.raft.peers[1].term()
+	h.Term = g.raft.peers.find(1).term()
 	msg := &raft_serverpb.RaftMessage{
 		RegionId: 1, FromPeer: &metapb.Peer{Id: from, StoreId: from - 10}, ToPeer: &metapb.Peer{Id: 11, StoreId: 1},
 		RegionEpoch: threeRegion().RegionEpoch,
@@ -72,7 +72,7 @@ func comparing(t *testing.T) (*rig, uint64) {
 	asked := g.steps()
 	require.Len(t, asked, 2)
 	index := asked[12][0].Index
-	want := storemsg.Healing{Step: storemsg.HashInParts, Term: g.raft.peers[1].term(), Index: index}
+	want := storemsg.Healing{Step: storemsg.HashInParts, Term: g.raft.peers.find(1).term(), Index: index}
 	require.Equal(t, []storemsg.Healing{want}, asked[13])
 	return g, index
 }
@@ -96,14 +96,14 @@ func TestTheMajorityDecides(t *testing.T) {
 			g.run(g.step(12, storemsg.Healing{Step: storemsg.ReportHash, Index: index, Hash: c.second}))
 			require.Empty(t, g.steps(), "the third replica lags and has no hash yet")
 			g.run(g.step(13, storemsg.Healing{Step: storemsg.ReportHash, Index: index, Hash: c.third}))
-			require.Equal(t, c.own != c.second && c.second == c.third, g.raft.peers[1].node.Raft.LeadTransferee() != 0)
+			require.Equal(t, c.own != c.second && c.second == c.third, g.raft.peers.find(1).node.Raft.LeadTransferee() != 0)
 			got := map[uint64]storemsg.HealingStep{}
 			for to, steps := range g.steps() {
 				require.Len(t, steps, 1)
 				got[to] = steps[0].Step
 			}
 			require.Equal(t, c.want, got)
-			require.False(t, g.raft.peers[1].heal.busy(nil))
+			require.False(t, g.raft.peers.find(1).heal.busy())
 		})
 	}
 }
@@ -163,7 +163,7 @@ func TestAComparisonNeedsAllReplicas(t *testing.T) {
 // wrongFollower returns a follower of peer 12 that has found a difference.
 func wrongFollower(t *testing.T) *rig {
 	g, _, log := damagedFollower(t, 2)
-	p := g.raft.peers[1]
+	p := g.raft.peers.find(1)
 	p.damage = damage{}
 	g.raft.cfg.AutoRepair = true
 	g.outcomes()
@@ -178,7 +178,7 @@ func wrongFollower(t *testing.T) *rig {
 // While replicas agree, each sends one message, and computes and reports nothing.
 func TestAgreementCostsOneMessage(t *testing.T) {
 	g := wrongFollower(t)
-	p := g.raft.peers[1]
+	p := g.raft.peers.find(1)
 	p.heal, p.check = healing{}, HashCheck{LeaderIndex: p.check.Index, LeaderHash: 5}
 	g.run(HashComputed{RegionID: 1, PeerID: 11, Index: p.check.LeaderIndex, Hash: 5, OK: true}, Tick{})
 	agrees := storemsg.Healing{Step: storemsg.Agrees, Term: p.term(), Index: p.check.Index, Hash: 5}
@@ -191,7 +191,7 @@ func TestAgreementCostsOneMessage(t *testing.T) {
 // before that, the order is void: the new leader may be wrong itself.
 func TestAnOrderIsValidInItsTerm(t *testing.T) {
 	g := wrongFollower(t)
-	p := g.raft.peers[1]
+	p := g.raft.peers.find(1)
 	order := storemsg.Healing{Step: storemsg.Rebuild, Index: p.check.Index}
 	g.run(g.step(13, order))
 	require.Empty(t, p.damage.reason, "only the leader may order it")
@@ -217,7 +217,7 @@ func TestAnOrderIsValidInItsTerm(t *testing.T) {
 // A snapshot for a replica that lags is no verdict about its data.
 func TestASnapshotWithoutAVerdictIsNoRebuild(t *testing.T) {
 	g := wrongFollower(t)
-	term := g.raft.peers[1].term()
+	term := g.raft.peers.find(1).term()
 	snapshot := heartbeatFrom(12, term).(Step)
 	snapshot.Msg.Message = snapshotOf(t, threeRegion(), &eraftpb.Entry{Index: 100, Term: term})
 	snapshot.Msg.Message.From, snapshot.Msg.Message.To, snapshot.Msg.Message.Term = 12, 11, term
@@ -229,11 +229,11 @@ func TestASnapshotWithoutAVerdictIsNoRebuild(t *testing.T) {
 func TestHealingCanBeOff(t *testing.T) {
 	g := wrongFollower(t)
 	g.raft.cfg.AutoRepair = false
-	g.run(g.step(12, storemsg.Healing{Step: storemsg.Rebuild, Index: g.raft.peers[1].check.Index}))
-	require.Empty(t, g.raft.peers[1].damage.reason)
+	g.run(g.step(12, storemsg.Healing{Step: storemsg.Rebuild, Index: g.raft.peers.find(1).check.Index}))
+	require.Empty(t, g.raft.peers.find(1).damage.reason)
 	require.Equal(t, []consistency.Outcome{consistency.Unrepaired}, g.outcomes())
 	require.Empty(t, g.steps())
-	require.False(t, g.raft.peers[1].heal.busy(nil))
+	require.False(t, g.raft.peers.find(1).heal.busy())
 }
 
 // A difference that no leader resolves is reported again and again, with growing pauses, until the next
@@ -242,12 +242,12 @@ func TestReportsOfADifferenceEnd(t *testing.T) {
 	g := wrongFollower(t)
 	reports := 0
 	for range 3 * lastPause * g.raft.cfg.ElectionTicks {
-		g.run(heartbeatFrom(12, g.raft.peers[1].term()), Tick{})
+		g.run(heartbeatFrom(12, g.raft.peers.find(1).term()), Tick{})
 		reports += len(g.steps()[12])
 	}
 	require.Equal(t, 8, reports)
 	require.Equal(t, []consistency.Outcome{consistency.Unrepaired}, g.outcomes())
-	require.False(t, g.raft.peers[1].heal.busy(nil))
+	require.False(t, g.raft.peers.find(1).heal.busy())
 }
 
 // A replica that differed from its leader compares the replicas as soon as it leads, and only once before its
@@ -256,7 +256,7 @@ func TestASuccessorComparesAtOnce(t *testing.T) {
 	g := healingRig(t, threeRegion())
 	g.lead()
 	g.tick()
-	g.raft.peers[1].heal = healing{next: 1000, pause: 1000}
+	g.raft.peers.find(1).heal = healing{next: 1000, pause: 1000}
 	g.run(Tick{}) // g.tick would consume the messages
 	asked := g.steps()
 	require.Len(t, asked[12], 1)

@@ -4,20 +4,20 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/pairlease"
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/regionsize"
 )
 
 // leaderState is the state of a leader's regular work. Only a leader reports to the scheduler. It reports at
 // once when it becomes leader, when the members change, and when a member stops answering or answers again;
 // otherwise every RegionHeartbeatTicks.
 type leaderState struct {
-	passive
 	reportNow bool
 	// reported is the term of the last report. pending and down are the numbers of pending and down peers in
 	// it.
 	reported      uint64
 	pending, down int
 	// reportedSize is the region's size in the last report, or zeros if it was not known.
-	reportedSize sizes
+	reportedSize regionsize.Size
 	// leadsSince is the tick at which this peer began to lead in that term.
 	leadsSince uint64
 	// extension is what pair leases add to this leader's lease (pair_lease.go).
@@ -30,20 +30,13 @@ func (s *leaderState) busy(p *peer) bool {
 	return p.isLeader() && (s.reportNow || s.pending > 0 || p.applied.Term != p.term())
 }
 
-func (m *RaftMachine) lead(p *peer) {
-	if !p.isLeader() {
-		return
-	}
-	if p.every(m.cfg.LogGC.Ticks) {
-		m.effects.ReplicaLags = append(m.effects.ReplicaLags, p.lag())
-		m.compactLog(p)
-	}
-	if p.every(m.cfg.RegionHeartbeatTicks) {
+// checkReport runs at each tick of a leader, and decides whether a report is due.
+func (p *peer) checkReport(r *round) {
+	if p.every(r.cfg.RegionHeartbeatTicks) {
 		p.leading.reportNow = true
 	}
-	m.retrySplit(p)
 	if p.leading.pending > 0 && p.leading.pending != len(p.pendingPeers()) ||
-		p.leading.down != len(m.downPeers(p)) {
+		p.leading.down != len(p.downPeers(r)) {
 		p.leading.reportNow = true
 	}
 }
@@ -51,7 +44,7 @@ func (m *RaftMachine) lead(p *peer) {
 // reportChange reports to the scheduler if something has changed. It reports a change of peers only when raft
 // would accept another one: the scheduler may answer with its next step, and repeats a rejected step only
 // seconds later.
-func (m *RaftMachine) reportChange(p *peer) {
+func (p *peer) reportChange(r *round) {
 	if !p.isLeader() || p.removed || p.applied.Term != p.term() || p.node.ChangeHeld() {
 		return
 	}
@@ -61,12 +54,12 @@ func (m *RaftMachine) reportChange(p *peer) {
 	if p.leading.reported != p.term() {
 		p.leading.leadsSince = p.ticks
 	}
-	pending, down := p.pendingPeers(), m.downPeers(p)
+	pending, down := p.pendingPeers(), p.downPeers(r)
 	p.leading.reportNow, p.leading.reported, p.leading.pending, p.leading.down = false, p.term(), len(pending), len(down)
-	p.leading.reportedSize = p.size.now()
-	m.effects.Ask = append(m.effects.Ask, RegionHeartbeat{
-		Known: p.size.known, Size: p.leading.reportedSize.bytes, Keys: p.leading.reportedSize.keys,
-		Region: p.region, Leader: p.self(m.cfg.StoreID), Term: p.term(), Pending: pending, Down: down,
+	p.leading.reportedSize = p.size.Now()
+	r.effects.Ask = append(r.effects.Ask, RegionHeartbeat{
+		Known: p.size.Known(), Size: p.leading.reportedSize.Bytes, Keys: p.leading.reportedSize.Keys,
+		Region: p.region, Leader: p.self(r.cfg.StoreID), Term: p.term(), Pending: pending, Down: down,
 	})
 }
 
@@ -92,10 +85,10 @@ func (p *peer) pendingPeers() []*metapb.Peer {
 const downAfter = 5
 
 // downPeers returns the peers that have not answered for a long time while this peer led.
-func (m *RaftMachine) downPeers(p *peer) []DownPeer {
+func (p *peer) downPeers(r *round) []DownPeer {
 	var down []DownPeer
 	for _, q := range p.region.Peers {
-		if silent := m.followerSilence(p, q.Id); q.Id != p.id && silent > downAfter*uint64(m.cfg.ElectionTicks) {
+		if silent := p.followerSilence(r, q.Id); q.Id != p.id && silent > downAfter*uint64(r.cfg.ElectionTicks) {
 			down = append(down, DownPeer{Peer: q, Ticks: silent})
 		}
 	}
@@ -103,9 +96,8 @@ func (m *RaftMachine) downPeers(p *peer) []DownPeer {
 }
 
 func (m *RaftMachine) handleResend() {
-	for _, id := range m.order {
-		p := m.peers[id]
+	for _, p := range m.peers.all() {
 		p.leading.reportNow = true
-		m.list(p)
+		m.peers.list(p)
 	}
 }

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
@@ -58,6 +59,19 @@ import (
 //
 // Hibernating leaders still report to the scheduler. For this, a small part of the regions is processed at a
 // time.
+
+// hibernator decides when regions hibernate, and wakes them when no message would. Its state is in
+// peer.hibernation.
+type hibernator struct {
+	*round
+	stores  *neighbours
+	peers   *roster
+	logs    *compactor
+	members *membership
+
+	// tickedAt is the time of the last tick.
+	tickedAt Instant
+}
 
 // hibernation is a peer's hibernation state.
 type hibernation struct {
@@ -120,18 +134,18 @@ func (p *peer) isIdle() bool {
 }
 
 // considerHibernation runs after a peer's tick. began is true if the tick has started a heartbeat round.
-func (m *RaftMachine) considerHibernation(p *peer, began bool) {
+func (hb *hibernator) considerHibernation(p *peer, began bool) {
 	s := &p.hibernation
 	switch lead := p.node.Raft.Lead; {
-	case m.cfg.HibernateTicks == 0:
+	case hb.cfg.HibernateTicks == 0:
 	case p.isLeader():
-		s.askPeers = began && p.ticks-s.busyAt >= uint64(m.cfg.HibernateTicks) && !m.mustCompact(p)
+		s.askPeers = began && p.ticks-s.busyAt >= uint64(hb.cfg.HibernateTicks) && !hb.logs.mustCompact(p)
 	case lead != raft.None:
 		silent := p.members.silence(lead, s.busyAt, p.ticks)
 		if p.followsByPair() {
 			silent = min(silent, p.node.SilentTicks())
 		}
-		s.callLeader = silent > 0 && silent%m.cfg.callAfter() == 0
+		s.callLeader = silent > 0 && silent%hb.cfg.callAfter() == 0
 	}
 }
 
@@ -143,132 +157,119 @@ func (c *Config) callAfter() uint64 {
 
 // finishHibernate runs at the end of a round, and performs the steps that the round has requested. Only then
 // is it certain that the peer has nothing else to send.
-func (m *RaftMachine) finishHibernate(p *peer) {
+func (hb *hibernator) finishHibernate(p *peer) {
 	s := &p.hibernation
 	if s.askPeers {
 		s.askPeers = false
-		m.requestHibernate(p)
+		hb.requestHibernate(p)
 	}
 	if len(s.agreed) > 0 {
-		m.hibernateIfAgreed(p)
+		hb.hibernateIfAgreed(p)
 	}
 	if s.request != nil {
-		m.answerHibernate(p, s.request)
+		hb.answerHibernate(p, s.request)
 		s.request = nil
 	}
 	if s.callLeader {
 		s.callLeader = false
 		if lead := p.leader(); lead != nil && !p.isLeader() {
-			m.effects.Send = append(m.effects.Send, m.extra(p, lead, raft_serverpb.ExtraMessageType_MsgRegionWakeUp))
+			hb.send(hb.extra(p, lead, raft_serverpb.ExtraMessageType_MsgRegionWakeUp))
 		}
 	}
 }
 
-func (m *RaftMachine) extra(p *peer, to *metapb.Peer, kind raft_serverpb.ExtraMessageType) *raft_serverpb.RaftMessage {
-	return &raft_serverpb.RaftMessage{
-		RegionId: p.regionID, FromPeer: p.self(m.cfg.StoreID), ToPeer: to, RegionEpoch: p.region.RegionEpoch,
-		ExtraMsg: &raft_serverpb.ExtraMessage{Type: kind},
-	}
+func (hb *hibernator) extra(p *peer, to *metapb.Peer, kind raft_serverpb.ExtraMessageType) *raft_serverpb.RaftMessage {
+	msg := p.messageTo(hb.cfg.StoreID, to)
+	msg.ExtraMsg = &raft_serverpb.ExtraMessage{Type: kind}
+	return msg
 }
 
-func (m *RaftMachine) requestHibernate(p *peer) {
+func (hb *hibernator) requestHibernate(p *peer) {
 	if !p.isLeader() || !p.isIdle() {
 		return
 	}
 	s := &p.hibernation
 	s.requestRound, s.agreed = p.node.HeartbeatRound(), s.agreed[:0]
-	terms := hibernateTerms{p.term(), p.log.last.Index, s.requestRound, m.cfg.bootID()}
+	terms := hibernateTerms{p.term(), p.log.last.Index, s.requestRound, hb.cfg.bootID()}
 	for _, q := range p.region.Peers {
-		if q.Id != p.id && m.alive[q.StoreId] == 0 {
+		if q.Id != p.id && hb.stores.bootIDOf(q.StoreId) == 0 {
 			return // this peer would not answer
 		}
 	}
 	for _, q := range p.region.Peers {
 		if q.Id != p.id {
-			msg := m.extra(p, q, raft_serverpb.ExtraMessageType_MsgHibernateRequest)
+			msg := hb.extra(p, q, raft_serverpb.ExtraMessageType_MsgHibernateRequest)
 			msg.ExtraCtx = terms.encode()
-			m.effects.Send = append(m.effects.Send, msg)
+			hb.send(msg)
 		}
 	}
-	m.hibernateIfAgreed(p)
+	hb.hibernateIfAgreed(p)
 }
 
 // handleHibernate handles a message about hibernation from another peer. It only records the message for the
 // end of the round, because an answer to an earlier heartbeat may not be sent yet.
-func (m *RaftMachine) handleHibernate(p *peer, msg *raft_serverpb.RaftMessage) {
+func (hb *hibernator) handleHibernate(p *peer, msg *raft_serverpb.RaftMessage) {
 	switch msg.ExtraMsg.Type {
 	case raft_serverpb.ExtraMessageType_MsgRegionWakeUp:
-		m.markDirty(p)
+		hb.peers.markDirty(p)
 	case raft_serverpb.ExtraMessageType_MsgHibernateRequest:
 		p.hibernation.request = msg
-		m.list(p)
+		hb.peers.list(p)
 	case raft_serverpb.ExtraMessageType_MsgHibernateResponse:
-		if terms, ok := m.sameTerms(p, msg); ok && p.isLeader() && terms.round == p.hibernation.requestRound {
+		if terms, ok := hb.sameTerms(p, msg); ok && p.isLeader() && terms.round == p.hibernation.requestRound {
 			p.hibernation.agree(msg.FromPeer.GetId())
-			m.list(p)
+			hb.peers.list(p)
 		}
 	}
 }
 
 // sameTerms reports whether the sender has the same log in the same term, and has not restarted since it sent
 // the message.
-func (m *RaftMachine) sameTerms(p *peer, msg *raft_serverpb.RaftMessage) (hibernateTerms, bool) {
+func (hb *hibernator) sameTerms(p *peer, msg *raft_serverpb.RaftMessage) (hibernateTerms, bool) {
 	terms, ok := decodeHibernateTerms(msg.ExtraCtx)
-	alive := ok && m.cfg.HibernateTicks > 0 && m.alive[msg.FromPeer.GetStoreId()] == terms.bootID
+	alive := ok && hb.cfg.HibernateTicks > 0 && hb.stores.bootIDOf(msg.FromPeer.GetStoreId()) == terms.bootID
 	return terms, alive && terms.term == p.term() && terms.last == p.log.last.Index
 }
 
 // answerHibernate agrees to the leader's request and hibernates, or does nothing.
-func (m *RaftMachine) answerHibernate(p *peer, msg *raft_serverpb.RaftMessage) {
-	terms, ok := m.sameTerms(p, msg)
+func (hb *hibernator) answerHibernate(p *peer, msg *raft_serverpb.RaftMessage) {
+	terms, ok := hb.sameTerms(p, msg)
 	if !ok || p.isLeader() || p.node.Raft.Lead != msg.FromPeer.GetId() || !p.isIdle() {
 		return
 	}
-	terms.bootID = m.cfg.bootID()
-	answer := m.extra(p, msg.FromPeer, raft_serverpb.ExtraMessageType_MsgHibernateResponse)
+	terms.bootID = hb.cfg.bootID()
+	answer := hb.extra(p, msg.FromPeer, raft_serverpb.ExtraMessageType_MsgHibernateResponse)
 	answer.ExtraCtx = terms.encode()
-	m.effects.Send = append(m.effects.Send, answer)
-	m.hibernate(p)
+	hb.send(answer)
+	hb.hibernate(p)
 }
 
 func (s *hibernation) agree(id uint64) {
-	for _, known := range s.agreed {
-		if known == id {
-			return
-		}
+	if !slices.Contains(s.agreed, id) {
+		s.agreed = append(s.agreed, id)
 	}
-	s.agreed = append(s.agreed, id)
 }
 
 // hibernateIfAgreed makes a leader hibernate if all others do, and nothing has happened since the request.
-func (m *RaftMachine) hibernateIfAgreed(p *peer) {
+func (hb *hibernator) hibernateIfAgreed(p *peer) {
 	s := &p.hibernation
 	if s.asleep || s.requestRound != p.node.HeartbeatRound() ||
-		p.ticks-s.busyAt < uint64(m.cfg.HibernateTicks) || !p.isIdle() {
+		p.ticks-s.busyAt < uint64(hb.cfg.HibernateTicks) || !p.isIdle() {
 		return
 	}
 	for _, q := range p.region.Peers {
-		if q.Id != p.id && !s.hasAgreed(q.Id) {
+		if q.Id != p.id && !slices.Contains(s.agreed, q.Id) {
 			return
 		}
 	}
-	m.hibernate(p)
-}
-
-func (s *hibernation) hasAgreed(id uint64) bool {
-	for _, known := range s.agreed {
-		if known == id {
-			return true
-		}
-	}
-	return false
+	hb.hibernate(p)
 }
 
 // hibernate stops a peer's ticks, and frees memory that it does not need.
-func (m *RaftMachine) hibernate(p *peer) {
+func (hb *hibernator) hibernate(p *peer) {
 	s := &p.hibernation
 	if !s.asleep {
-		s.asleep, s.since, s.sleptReports, s.askPeers, s.callLeader = true, m.ticks, 0, false, false
+		s.asleep, s.since, s.sleptReports, s.askPeers, s.callLeader = true, hb.ticks, 0, false, false
 	}
 	p.node.Release()
 	p.log.keep(nil)
@@ -276,86 +277,70 @@ func (m *RaftMachine) hibernate(p *peer) {
 	p.proposals.queue, p.proposals.pending, p.reads.batches, p.reads.queue = nil, nil, nil, nil
 }
 
-// wake starts a peer's ticks again. A leader sends a heartbeat at once; any other peer sends its leader a
-// wake-up.
-func (m *RaftMachine) wake(p *peer) {
-	s := &p.hibernation
-	if !s.asleep {
-		return
-	}
-	s.asleep, s.busyAt = false, p.ticks
-	if !s.listed {
-		s.listed = true
-		m.awake = append(m.awake, p)
-	}
-	m.setTime(p)
-	p.node.SetStall(m.stall.kind)
-	p.node.Beat()
-	s.callLeader = !p.isLeader()
-}
-
 // watchHibernated processes a small part of the regions once in an election timeout. Hibernating leaders
 // report to the scheduler, and their followers ask whether they still belong to the region. A peer that has
 // hibernated for too long wakes.
-func (m *RaftMachine) watchHibernated() {
-	pause := uint64(m.cfg.ElectionTicks)
-	if m.cfg.HibernateTicks == 0 || m.cfg.RegionHeartbeatTicks == 0 || m.ticks%pause != 0 {
+func (hb *hibernator) watchHibernated() {
+	pause := uint64(hb.cfg.ElectionTicks)
+	if hb.cfg.HibernateTicks == 0 || hb.cfg.RegionHeartbeatTicks == 0 || hb.ticks%pause != 0 {
 		return
 	}
-	interval := max(1, uint64(m.cfg.RegionHeartbeatTicks)/pause)
-	n, at := uint64(len(m.order)), m.ticks/pause%interval
-	for _, id := range m.order[n*at/interval : n*(at+1)/interval] {
-		p := m.peers[id]
+	interval := max(1, uint64(hb.cfg.RegionHeartbeatTicks)/pause)
+	peers := hb.peers.all()
+	n, at := uint64(len(peers)), hb.ticks/pause%interval
+	for _, p := range peers[n*at/interval : n*(at+1)/interval] {
 		if !p.hibernation.asleep {
 			continue
 		}
 		p.hibernation.sleptReports++
 		switch {
 		case p.hibernation.sleptReports >= maxSleptReports:
-			m.markDirty(p)
+			hb.peers.markDirty(p)
 		case p.isLeader():
 			p.leading.reportNow = true
-			m.list(p)
+			hb.peers.list(p)
 		default:
-			m.requestFromLeader(p)
+			hb.members.requestFromLeader(p)
 		}
 	}
 }
 
 // wakeAfterPause wakes the leaders of a store that was paused for so long that other peers may lead their
 // regions now.
-func (m *RaftMachine) wakeAfterPause() {
-	before := m.tickedAt
-	m.tickedAt = m.now
-	if m.now-before < Instant(m.cfg.ElectionTicks)*m.cfg.TickInterval {
-		return
+func (hb *hibernator) wakeAfterPause() {
+	before := hb.tickedAt
+	hb.tickedAt = hb.now
+	if hb.now-before >= Instant(hb.cfg.ElectionTicks)*hb.cfg.TickInterval {
+		hb.wakeIf((*peer).isLeader)
 	}
-	for _, id := range m.order {
-		if p := m.peers[id]; p.hibernation.asleep && p.isLeader() {
-			m.markDirty(p)
+}
+
+// wakeIf wakes the hibernating peers for which a condition holds.
+func (hb *hibernator) wakeIf(condition func(*peer) bool) {
+	for _, p := range hb.peers.all() {
+		if p.hibernation.asleep && condition(p) {
+			hb.peers.markDirty(p)
 		}
 	}
 }
 
 // handleStoreAlive records that a store is alive, with its boot ID.
-func (m *RaftMachine) handleStoreAlive(mail storeAlive) {
-	before := m.alive[mail.StoreID]
-	m.alive[mail.StoreID] = mail.BootID
-	if before != 0 && before != mail.BootID {
-		m.wakeNeighboursOf(mail.StoreID)
+func (hb *hibernator) handleStoreAlive(mail storeAlive) {
+	restarted := hb.stores.markAlive(mail.StoreID, mail.BootID)
+	if restarted {
+		hb.wakeNeighboursOf(mail.StoreID)
 	}
 }
 
-func (m *RaftMachine) handleStoreSilent(mail storeSilent) {
-	delete(m.alive, mail.StoreID)
-	m.wakeNeighboursOf(mail.StoreID)
+func (hb *hibernator) handleStoreSilent(mail storeSilent) {
+	hb.stores.markSilent(mail.StoreID)
+	hb.wakeNeighboursOf(mail.StoreID)
 }
 
 // wakeNeighboursOf wakes the leaders that have a peer on a store, and the followers whose leader is on that
 // store or unknown.
-func (m *RaftMachine) wakeNeighboursOf(storeID uint64) {
-	for _, id := range m.order {
-		p := m.peers[id]
+func (hb *hibernator) wakeNeighboursOf(storeID uint64) {
+	for _, p := range hb.peers.all() {
 		if !p.hibernation.asleep {
 			continue
 		}
@@ -363,25 +348,25 @@ func (m *RaftMachine) wakeNeighboursOf(storeID uint64) {
 		switch {
 		case p.isLeader():
 			if region.FindPeerOn(p.region, storeID) != nil {
-				m.markDirty(p)
+				hb.peers.markDirty(p)
 			}
 		case lead == nil || lead.StoreId == storeID:
-			m.wakeWithoutLeader(p)
+			hb.wakeWithoutLeader(p)
 		}
 	}
 }
 
 // wakeWithoutLeader wakes a follower whose leader has probably failed. The ticks of its hibernation count
 // towards its election timeout.
-func (m *RaftMachine) wakeWithoutLeader(p *peer) {
-	m.orderCampaign(p)
-	p.node.AdvanceClock(m.ticks - p.hibernation.since)
-	m.markDirty(p)
+func (hb *hibernator) wakeWithoutLeader(p *peer) {
+	hb.stores.orderCampaign(p)
+	p.node.AdvanceClock(hb.ticks - p.hibernation.since)
+	hb.peers.markDirty(p)
 }
 
 // confirmsLossOfLeader reports whether a message is a pre-vote while the leader's store is unreachable. The
 // sender has probably detected that store's silence first. After an ordinary wake-up, the follower would
 // ignore all campaigns for a whole election timeout.
-func (m *RaftMachine) confirmsLossOfLeader(p *peer, msg *eraftpb.Message) bool {
-	return msg.GetMsgType() == eraftpb.MessageType_MsgRequestPreVote && m.isUnreachable(p.leader().GetStoreId())
+func (hb *hibernator) confirmsLossOfLeader(p *peer, msg *eraftpb.Message) bool {
+	return msg.GetMsgType() == eraftpb.MessageType_MsgRequestPreVote && hb.stores.isUnreachable(p.leader().GetStoreId())
 }

@@ -56,17 +56,17 @@ func TestLateWishesToSleepDoNotCount(t *testing.T) {
 	require.NoError(t, err)
 	p := &peer{regionID: 7, id: 1, region: &metapb.Region{Id: 7}, log: &peerLog{last: logstore.EntryID{Index: 9, Term: 6}}}
 	fresh := &peer{regionID: 7, id: 1, region: p.region, log: &peerLog{}}
-	require.NoError(t, m.start(fresh, 0))
+	require.NoError(t, fresh.start(m.round, 0))
 	p.node = fresh.node
 	wish := func(terms hibernateTerms) bool {
-		msg := m.extra(p, &metapb.Peer{Id: 1, StoreId: 1}, raft_serverpb.ExtraMessageType_MsgHibernateRequest)
+		msg := m.hibernator.extra(p, &metapb.Peer{Id: 1, StoreId: 1}, raft_serverpb.ExtraMessageType_MsgHibernateRequest)
 		msg.FromPeer, msg.ExtraCtx = &metapb.Peer{Id: 2, StoreId: 2}, terms.encode()
-		_, ok := m.sameTerms(p, msg)
+		_, ok := m.hibernator.sameTerms(p, msg)
 		return ok
 	}
 	good := hibernateTerms{term: p.term(), last: 9, round: 3, bootID: 40}
 	require.False(t, wish(good), "nothing is known of that store")
-	m.handleStoreAlive(storeAlive{2, 40})
+	m.hibernator.handleStoreAlive(storeAlive{2, 40})
 	require.True(t, wish(good))
 	for _, wrong := range []hibernateTerms{
 		{term: good.term + 1, last: 9, round: 3, bootID: 40},
@@ -75,7 +75,7 @@ func TestLateWishesToSleepDoNotCount(t *testing.T) {
 	} {
 		require.False(t, wish(wrong))
 	}
-	m.handleStoreSilent(storeSilent{2})
+	m.hibernator.handleStoreSilent(storeSilent{2})
 	require.False(t, wish(good), "it is silent")
 }
 
@@ -95,11 +95,11 @@ func TestLeadersWakeWhenTheirStoreStoodStill(t *testing.T) {
 		now += pause
 		m.Handle([]Mail{Tick{}}, now)
 	}
-	p := m.peers[m.order[0]]
+	p := m.peers.all()[0]
 	tick(cfg.TickInterval)
 	m.Handle([]Mail{Persisted{RegionID: 7, PeerID: 1, Number: p.persist.given}}, now)
 	require.True(t, p.isLeader())
-	m.hibernate(p)
+	m.hibernator.hibernate(p)
 	election := Instant(cfg.ElectionTicks) * cfg.TickInterval
 	tick(election - 1)
 	require.True(t, p.hibernation.asleep)

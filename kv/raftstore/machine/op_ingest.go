@@ -31,17 +31,15 @@ import (
 // (stall.go), and counts as damaged (op_damage.go), so that a snapshot replaces its data. After a restart it
 // reaches the entry again.
 
-func (m *RaftMachine) ingest(p *peer, op Ingest, done func(error)) error {
-	cmd := entry.Part{
-		Kind: entry.Ingest, Epoch: entry.EpochOf(p.region.RegionEpoch), Body: entry.EncodeIngest(op.Tables),
-	}
+func (ps *proposer) ingest(p *peer, op Ingest, done func(error)) error {
+	cmd := p.part(entry.Ingest, entry.EncodeIngest(op.Tables))
 	if err := p.damaged(); err != nil {
 		return err
 	}
-	if err := m.checkRoom(p, &cmd, disk_usage.DiskUsage_Normal); err != nil {
+	if err := ps.checkRoom(p, &cmd, disk_usage.DiskUsage_Normal); err != nil {
 		return err
 	}
-	err := m.proposeAdmin(p, cmd, done)
+	err := ps.proposeAdmin(p, cmd, done)
 	if errors.Cause(err) == raft.ErrProposalDropped {
 		return &region.ServerIsBusyError{Reason: "the region's log has too many uncommitted entries"}
 	}
@@ -49,11 +47,7 @@ func (m *RaftMachine) ingest(p *peer, op Ingest, done func(error)) error {
 }
 
 // afterIngest sets the region's new version. The known size remains valid, because the range has not changed.
-func (m *RaftMachine) afterIngest(p *peer, r *metapb.Region) {
-	if p.size.version == p.region.RegionEpoch.GetVersion() {
-		p.size.version = r.RegionEpoch.GetVersion()
-	}
-	p.region, p.leading.reportNow = r, true
-	m.dropBuilt(p) // a new peer with an older snapshot would lack the tables for the entries after it
-	m.effects.Mail = append(m.effects.Mail, Addressed{Store: true, Mail: regionChanged{Region: r}})
+func (p *peer) afterIngest(r *round, next *metapb.Region) {
+	p.size.Carry(p.region.RegionEpoch.GetVersion(), next.RegionEpoch.GetVersion())
+	p.changeRegion(r, next, 0)
 }

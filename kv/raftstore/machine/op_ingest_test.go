@@ -11,6 +11,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/regionsize"
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
@@ -40,7 +41,8 @@ func TestIngestChangesTheVersion(t *testing.T) {
 	require.Equal(t, [][]string{{"t"}}, g.ingested)
 	g.run(ingestAt(old, ended(2)))
 	require.ErrorAs(t, results[2], &epoch)
-	require.Equal(t, writes{sizes{30, 3}, 0}, g.raft.peers[1].size.applied)
+	applied, _ := g.raft.peers.find(1).size.Start()
+	require.Equal(t, regionsize.Writes{Size: regionsize.Size{Bytes: 30, Keys: 3}}, applied)
 }
 
 // S26: a peer that lacks a table applies neither the ingest nor later entries. It serves no requests, and
@@ -61,7 +63,7 @@ func TestAPeerWithoutTheTable(t *testing.T) {
 	require.False(t, g.has("k"))
 	require.Empty(t, g.ingested)
 	require.True(t, g.views[1].Damaged)
-	require.Equal(t, applied, g.raft.peers[1].applied.Index)
+	require.Equal(t, applied, g.raft.peers.find(1).applied.Index)
 	asked := false
 	for range testConfig(1).ElectionTicks {
 		g.run(Tick{})
@@ -81,7 +83,7 @@ func TestAPeerWithoutTheTablePassesItsLogOn(t *testing.T) {
 	for range 20 * testConfig(1).ElectionTicks {
 		g.now += 10
 		g.run(Tick{})
-		led = led || g.raft.peers[1].isLeader()
+		led = led || g.raft.peers.find(1).isLeader()
 		if slices.ContainsFunc(g.sent, func(m *raft_serverpb.RaftMessage) bool {
 			return m.Message.GetMsgType() == eraftpb.MessageType_MsgTimeoutNow
 		}) {

@@ -124,16 +124,16 @@ func (m *StoreMachine) forget(g peerDestroyed) {
 }
 
 func (m *RaftMachine) handleInitSplitPeer(a initSplitPeer) {
-	p := m.peers[a.Region.Id]
+	p := m.peers.find(a.Region.Id)
 	switch {
 	case p == nil && a.Existing: // destroyed in the meantime, with all data of the split
 		m.effects.Views = append(m.effects.Views, &RegionView{Region: a.Region, PeerID: a.PeerID, Gone: true})
 		return
 	case p == nil:
 		p = &peer{regionID: a.Region.Id}
-		m.add(p)
+		m.peers.add(p)
 	case p.id > a.PeerID:
-		m.toApply(p, apply.Work{RegionID: p.regionID, PeerID: a.PeerID, Destroy: a.Region})
+		m.applies.submit(p, apply.Work{PeerID: a.PeerID, Destroy: a.Region})
 		return
 	case p.ending:
 		return
@@ -143,33 +143,29 @@ func (m *RaftMachine) handleInitSplitPeer(a initSplitPeer) {
 		hs := p.node.Raft.HardState()
 		a.State = &raft_serverpb.RaftLocalState{HardState: &hs}
 	}
-	m.initPeer(p, a)
-	m.markDirty(p)
+	p.initPeer(m.round, a)
+	m.peers.markDirty(p)
 }
 
 // initPeer sets the peer's region, and creates a raft node that begins at the region's first index.
-func (m *RaftMachine) initPeer(p *peer, a initSplitPeer) {
-	held := m.cfg.HeldUntil
-	if a.State != nil {
-		held = m.heldBefore()
-	}
+func (p *peer) initPeer(r *round, a initSplitPeer) {
 	if p.snap.offered != nil {
-		m.dropReceived(p.regionID, snapshotEntryID(p.snap.offered.Message.Snapshot))
+		r.dropReceived(p.regionID, snapshotEntryID(p.snap.offered.Message.Snapshot))
 		p.snap.offered = nil
 	}
 	state, at := InitialState(a.State), logstore.EntryID{Index: logstore.InitIndex, Term: logstore.InitTerm}
 	p.id, p.region, p.applied = a.PeerID, a.Region, at
 	p.log = &peerLog{initial: *state.HardState, truncated: at, last: at, start: at, conf: *rules.ConfStateOf(a.Region)}
-	if err := m.start(p, held); err != nil {
+	if err := p.start(r, r.heldAfter(a.State)); err != nil {
 		panic(err) // all peers use the same configuration
 	}
 	p.persist.given++
 	p.persist.base = p.persist.given
 	task := LogWrite{PeerID: p.id, Number: p.persist.given}
 	task.RegionID, task.State, task.Sync = p.regionID, state, true
-	m.effects.Write = append(m.effects.Write, task)
+	r.effects.Write = append(r.effects.Write, task)
 	if a.Campaign {
-		m.initLeader(p, a.Lead)
+		p.initLeader(r, a.Lead)
 	}
 }
 
@@ -182,11 +178,11 @@ func (m *RaftMachine) initPeer(p *peer, a initSplitPeer) {
 //
 // If an earlier leader has proposed the split, that leader may have made its own new peer the leader. Then
 // the new peer on this store campaigns, and requests wait for the result (electing.go).
-func (m *RaftMachine) initLeader(p *peer, first bool) {
-	m.setTime(p)
+func (p *peer) initLeader(r *round, first bool) {
+	p.setTime(r.now)
 	if first && p.node.LeadFirstTerm() {
 		return
 	}
-	m.expectElection(p)
+	p.expectElection(r)
 	p.node.CampaignWithoutPreVote() // if it does not campaign, an election timeout decides
 }

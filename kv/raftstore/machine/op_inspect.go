@@ -1,8 +1,6 @@
 package machine
 
-import (
-	"slices"
-)
+import "slices"
 
 // PeerReport is a peer's state for administrators.
 type PeerReport struct {
@@ -47,7 +45,7 @@ type SnapshotReport struct {
 // handleInspect answers at once with the current state. So it can also report on a peer that is stuck.
 func (m *RaftMachine) handleInspect(q Inspect) {
 	var report *PeerReport
-	if p := m.peers[q.RegionID]; p != nil && !p.ending {
+	if p := m.peers.find(q.RegionID); p != nil && !p.ending {
 		report = m.inspect(p)
 	}
 	m.effects.Reply = append(m.effects.Reply, Reply{Done: func(error) { q.Tell(report) }})

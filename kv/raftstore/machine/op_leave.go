@@ -19,49 +19,49 @@ type Leave struct{ Done func(error) }
 
 func (Leave) IsMail() {}
 
-func (m *RaftMachine) handleLeave(mail Leave) {
-	m.leaving, m.leaveCallers = true, append(m.leaveCallers, mail.Done)
-	for _, id := range m.order {
-		p := m.peers[id]
+func (ho *handover) isLeaving() bool { return ho.leaving }
+
+func (ho *handover) handleLeave(mail Leave) {
+	ho.leaving, ho.leaveCallers = true, append(ho.leaveCallers, mail.Done)
+	for _, p := range ho.peers.all() {
 		if p.mustLeave = p.isLeader(); p.mustLeave {
-			m.markDirty(p)
+			ho.peers.markDirty(p)
 		}
 	}
-	m.handOverAll()
+	ho.handOverAll()
 }
 
 // handOverAll transfers the leadership of all regions of a leaving store. It runs at each tick, because a
 // transfer may fail.
-func (m *RaftMachine) handOverAll() {
-	if !m.leaving {
+func (ho *handover) handOverAll() {
+	if !ho.leaving {
 		return
 	}
 	waiting := false
-	for _, id := range m.order {
-		p := m.peers[id]
+	for _, p := range ho.peers.all() {
 		if !p.isLeader() || p.ending || p.merge.yielded {
 			p.mustLeave = false
 			continue
 		}
-		m.handOver(p, nil)
+		ho.handOver(p, nil)
 		if p.node.Raft.LeadTransferee() != raft.None {
-			m.markDirty(p)
+			ho.peers.markDirty(p)
 		}
-		waiting = waiting || p.mustLeave && m.hasSuccessor(p)
+		waiting = waiting || p.mustLeave && ho.hasSuccessor(p)
 	}
 	if waiting {
 		return
 	}
-	for _, done := range m.leaveCallers {
-		m.reply(done, nil)
+	for _, done := range ho.leaveCallers {
+		ho.reply(done, nil)
 	}
-	m.leaveCallers = nil
+	ho.leaveCallers = nil
 }
 
 // hasSuccessor reports whether another voter of a region answers, even if it cannot lead at the moment.
-func (m *RaftMachine) hasSuccessor(p *peer) bool {
+func (ho *handover) hasSuccessor(p *peer) bool {
 	for _, q := range p.region.Peers {
-		if mayLead(q) && m.answers(p, q) {
+		if mayLead(q) && p.answers(ho.round, q) {
 			return true
 		}
 	}

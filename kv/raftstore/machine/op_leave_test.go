@@ -37,7 +37,7 @@ func TestALeavingStoreHandsOver(t *testing.T) {
 		RegionId: 1, FromPeer: next, ToPeer: &metapb.Peer{Id: 11, StoreId: 1}, RegionEpoch: threeRegion().RegionEpoch,
 		Message: &eraftpb.Message{
 			MsgType: eraftpb.MessageType_MsgHeartbeat, From: next.Id, To: 11,
-			Term: g.raft.peers[1].term() + 1,
+			Term: g.raft.peers.find(1).term() + 1,
 		},
 	}}, Tick{})
 	require.Equal(t, 1, done)

@@ -52,7 +52,7 @@ type Restored struct {
 	LogBytes uint64
 }
 
-func (m *RaftMachine) restore(r Restored) (*peer, error) {
+func restorePeer(in *round, r Restored) (*peer, error) {
 	applied := logstore.EntryID{Index: r.Apply.GetAppliedIndex(), Term: r.Apply.GetCommitTerm()}
 	truncated := logstore.EntryID{
 		Index: r.Apply.GetTruncatedState().GetIndex(),
@@ -69,7 +69,7 @@ func (m *RaftMachine) restore(r Restored) (*peer, error) {
 	switch {
 	case hs.Commit > last.Index:
 		return nil, &OlderCopyError{
-			StoreID: m.cfg.StoreID, RegionID: r.Region.Id, PeerID: r.PeerID, Last: last.Index,
+			StoreID: in.cfg.StoreID, RegionID: r.Region.Id, PeerID: r.PeerID, Last: last.Index,
 			Acknowledged: hs.Commit,
 		}
 	case truncated.Index > applied.Index:
@@ -93,7 +93,7 @@ func (m *RaftMachine) restore(r Restored) (*peer, error) {
 	}
 	p.log.bytes = restoredBytes(truncated.Index, last.Index, r.LogBytes)
 	p.removed = region.FindPeer(r.Region, r.PeerID) == nil
-	if err := m.start(p, m.heldBefore()); err != nil {
+	if err := p.start(in, in.heldBefore()); err != nil {
 		return nil, err
 	}
 	p.log.keep(nil) // raft has loaded them
@@ -105,26 +105,37 @@ func (m *RaftMachine) restore(r Restored) (*peer, error) {
 	return p, nil
 }
 
+// emptyPeer returns a peer without data, which votes for no other node before the Instant held. state, if not
+// nil, contains the term and vote of its predecessor.
+func emptyPeer(r *round, regionID, id uint64, state *raft_serverpb.RaftLocalState, held Instant) (*peer, error) {
+	p := &peer{regionID: regionID, id: id, region: &metapb.Region{Id: regionID}, log: &peerLog{}}
+	if state != nil {
+		p.log.initial = *state.HardState
+		p.log.initial.Commit = 0
+	}
+	return p, p.start(r, held)
+}
+
 // commitLag is the maximum number of committed entries that a peer may not know to be committed after a
 // restart. The raft state is written once for this many entries instead of with each, which saves one of the
 // two keys of a log write.
 const commitLag = 64
 
 // start creates the peer's raft node, which votes for no other node before the Instant held.
-func (m *RaftMachine) start(p *peer, held Instant) error {
-	l := m.cfg.Raft
-	if held <= m.now {
+func (p *peer) start(r *round, held Instant) error {
+	l := r.cfg.Raft
+	if held <= r.now {
 		held = 0
 	}
 	node, err := raft.NewRawNode(&raft.Config{
-		ID: p.id, ElectionTick: m.cfg.ElectionTicks, HeartbeatTick: m.cfg.HeartbeatTicks,
-		Storage: p.log, Applied: p.applied.Index, Seed: m.cfg.Seed ^ p.regionID<<16, AsyncStorage: true,
-		PreVote: m.cfg.PreVote, CheckQuorum: true, LazyCommit: true, AnnounceApplied: true, CommitLag: commitLag,
-		VoteHold: uint64(m.cfg.VoteHold()), HeldUntil: uint64(held), MaxLease: uint64(m.cfg.LeaseDuration),
+		ID: p.id, ElectionTick: r.cfg.ElectionTicks, HeartbeatTick: r.cfg.HeartbeatTicks,
+		Storage: p.log, Applied: p.applied.Index, Seed: r.cfg.Seed ^ p.regionID<<16, AsyncStorage: true,
+		PreVote: r.cfg.PreVote, CheckQuorum: true, LazyCommit: true, AnnounceApplied: true, CommitLag: commitLag,
+		VoteHold: uint64(r.cfg.VoteHold()), HeldUntil: uint64(held), MaxLease: uint64(r.cfg.LeaseDuration),
 		MaxSizePerMsg: l.MaxSizePerMsg, MaxCommittedSizePerReady: l.MaxCommittedPerReady,
 		MaxUncommittedEntriesSize: l.MaxUncommitted,
 		MaxInflightMsgs:           l.MaxInflightMsgs, MaxInflightBytes: l.MaxInflightBytes, MaxCachedBytes: l.MaxCached,
-		OnVote: func(vote raft.VoteReport) { m.noteVote(p, vote) },
+		OnVote: func(vote raft.VoteReport) { p.noteVote(r, vote) },
 	})
 	p.node, p.persist.term, p.persist.vote = node, p.log.initial.Term, p.log.initial.Vote
 	return errors.Annotatef(err, "region %d peer %d", p.regionID, p.id)
@@ -132,29 +143,23 @@ func (m *RaftMachine) start(p *peer, held Instant) error {
 
 // handleCreate creates an empty peer, and delivers the message for which it was created.
 func (m *RaftMachine) handleCreate(c createPeer) {
-	if m.peers[c.RegionID] != nil {
+	if m.peers.find(c.RegionID) != nil {
 		m.handleStep(c.First)
 		return
 	}
-	p := &peer{regionID: c.RegionID, id: c.PeerID, region: &metapb.Region{Id: c.RegionID}, log: &peerLog{}}
-	held := m.cfg.HeldUntil
-	if c.State != nil {
-		p.log.initial = *c.State.HardState
-		p.log.initial.Commit = 0
-		held = m.heldBefore()
-	}
-	if err := m.start(p, held); err != nil {
+	p, err := emptyPeer(m.round, c.RegionID, c.PeerID, c.State, m.heldAfter(c.State))
+	if err != nil {
 		panic(err) // all peers use the same configuration
 	}
-	m.add(p)
-	m.markDirty(p)
+	m.peers.add(p)
+	m.peers.markDirty(p)
 	p.contact.confVer = c.First.RegionEpoch.GetConfVer() // to the sender, the peer is a member
 	m.handleStep(c.First)
 }
 
 // isForPeer reports whether a message is for the region's current peer. If it is not, isForPeer handles the
 // consequences.
-func (m *RaftMachine) isForPeer(p *peer, msg *raft_serverpb.RaftMessage) bool {
+func (ms *membership) isForPeer(p *peer, msg *raft_serverpb.RaftMessage) bool {
 	if p.ending || p.merge.yielded {
 		return false
 	}
@@ -167,23 +172,34 @@ func (m *RaftMachine) isForPeer(p *peer, msg *raft_serverpb.RaftMessage) bool {
 		// This peer was removed and does not know it. After it is destroyed, the next message creates the new
 		// peer.
 		if newer || !p.initialized() {
-			m.destroy(p)
+			ms.destroy(p)
 		}
 		return false
 	case msg.IsTombstone && msg.MergeTarget != nil:
-		m.handleMerged(p, msg)
+		ms.handleMerged(p, msg)
 		return false
 	case msg.IsTombstone:
-		m.handleTombstone(p, msg)
+		ms.handleTombstone(p, msg)
 		return false
 	case p.initialized() && region.FindPeer(p.region, msg.FromPeer.GetId()) == nil &&
 		msg.RegionEpoch.GetConfVer() < p.region.RegionEpoch.ConfVer:
 		if unawareOfRemoval(msg) {
-			m.sendStale(p, msg)
+			ms.sendStale(p, msg)
 		}
 		return false
 	}
 	return true
+}
+
+// handleMerged handles a message from another store that this region was absorbed (S8: no removed peer may
+// stay). The StoreMachine knows whether the target still needs the data on this store.
+func (ms *membership) handleMerged(p *peer, msg *raft_serverpb.RaftMessage) {
+	into := &raft_serverpb.MergeState{Target: msg.MergeTarget, Commit: msg.ExtraMsg.GetIndex()}
+	if into.Commit == 0 || !p.initialized() {
+		return
+	}
+	source := apply.DropSource{RegionID: p.regionID, PeerID: p.id, Into: into}
+	ms.tellStore(mergedAway{source, p.damage.stuck})
 }
 
 // unawareOfRemoval reports whether a message shows that the sender does not know of its own removal. The
@@ -204,36 +220,56 @@ func unawareOfRemoval(msg *raft_serverpb.RaftMessage) bool {
 }
 
 // destroy starts the destruction of a peer, which receives no messages from now on.
-func (m *RaftMachine) destroy(p *peer) {
+func (ms *membership) destroy(p *peer) {
 	if p.ending {
 		return
 	}
 	p.ending = true
-	m.updateMemory(p)
-	m.abandon(p, &region.NotFoundError{RegionID: p.regionID})
-	m.dropBuilt(p)
-	m.withdraw(p)
-	m.toApply(p, apply.Work{
-		RegionID: p.regionID, PeerID: p.id, Destroy: rules.LastKnown(p.region, p.contact.lastMembers), Into: p.merge.into,
+	ms.memory.update(p)
+	ms.writes.abandonCallers(p, &region.NotFoundError{RegionID: p.regionID})
+	p.dropBuilt(ms.round)
+	p.withdraw(ms.round)
+	ms.applies.submit(p, apply.Work{
+		Destroy: rules.LastKnown(p.region, p.contact.lastMembers), Into: p.merge.into,
 	})
 }
 
-func (m *RaftMachine) handleCleared(mail apply.Cleared) {
-	p := m.peers[mail.RegionID]
+// handleSourceMerged destroys the peer once another region durably has its range. Only its log remains to be
+// deleted.
+func (ms *membership) handleSourceMerged(mail apply.SourceMerged) {
+	p := ms.peers.live(mail.RegionID, mail.PeerID)
+	if p == nil {
+		return
+	}
+	p.ending = true
+	ms.memory.update(p)
+	p.merge.into = mail.Into // the tombstone contains it, for peers that ask
+	ms.handleCleared(apply.Cleared{RegionID: p.regionID, PeerID: p.id})
+}
+
+// handleDropSource destroys a source whose target will never be on this store.
+func (ms *membership) handleDropSource(mail apply.DropSource) {
+	if p := ms.peers.live(mail.RegionID, mail.PeerID); p != nil {
+		p.merge.into = mail.Into
+		ms.destroy(p)
+	}
+}
+
+func (ms *membership) handleCleared(mail apply.Cleared) {
+	p := ms.peers.find(mail.RegionID)
 	if p == nil {
 		return
 	}
 	if p.id != mail.PeerID {
 		// This was only the data of an older peer, from a split that was applied late. The log belongs to the
 		// current peer (S5: the newer peer stays).
-		m.effects.Mail = append(m.effects.Mail,
-			Addressed{Store: true, Mail: peerDestroyed{RegionID: mail.RegionID, PeerID: mail.PeerID}})
+		ms.tellStore(peerDestroyed{RegionID: mail.RegionID, PeerID: mail.PeerID})
 		return
 	}
 	task := LogWrite{PeerID: mail.PeerID, Destroyed: true}
 	task.RegionID, task.Destroy, task.Sync, task.State = mail.RegionID, true, true,
 		RetainedHardState(p.node.Raft.HardState())
-	m.effects.Write = append(m.effects.Write, task)
+	ms.effects.Write = append(ms.effects.Write, task)
 }
 
 // RetainedHardState returns the term and vote that remain after a peer is destroyed, or nil if there are
@@ -246,20 +282,14 @@ func RetainedHardState(hs eraftpb.HardState) *raft_serverpb.RaftLocalState {
 	return &raft_serverpb.RaftLocalState{HardState: &eraftpb.HardState{Term: hs.Term, Vote: hs.Vote}}
 }
 
-func (m *RaftMachine) handleLogDestroyed(mail LogDestroyed) {
-	p := m.peers[mail.RegionID]
+func (ms *membership) handleLogDestroyed(mail LogDestroyed) {
+	p := ms.peers.find(mail.RegionID)
 	if p == nil || p.id != mail.PeerID {
 		return
 	}
-	delete(m.peers, p.regionID)
-	for i, id := range m.order {
-		if id == p.regionID {
-			m.order = append(m.order[:i], m.order[i+1:]...)
-			break
-		}
-	}
-	m.effects.Mail = append(m.effects.Mail, Addressed{Store: true, Mail: peerDestroyed{
+	ms.peers.remove(p)
+	ms.tellStore(peerDestroyed{
 		RegionID: p.regionID, PeerID: p.id, Region: rules.LastKnown(p.region, p.contact.lastMembers),
 		State: RetainedHardState(p.node.Raft.HardState()), Into: p.merge.into,
-	}})
+	})
 }

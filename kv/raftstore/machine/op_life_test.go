@@ -30,9 +30,9 @@ func TestLateAnswersDoNotReachTheNextPeer(t *testing.T) {
 	g.slow = false
 	g.run(Tick{})
 	require.Len(t, answers, 2)
-	require.Empty(t, g.raft.peers)
+	require.Empty(t, g.raft.peers.byRegion)
 	g.run(Step{next})
-	p := g.raft.peers[1]
+	p := g.raft.peers.find(1)
 	require.Equal(t, uint64(31), p.id)
 	require.Len(t, answers, 2, "no caller gets a second answer")
 
@@ -54,7 +54,7 @@ func TestLateAnswersDoNotReachTheNextPeer(t *testing.T) {
 		require.Empty(t, round.Jobs, "%T", late)
 		require.Equal(t, persisted, p.persist, "%T", late)
 		require.Equal(t, applied, p.applied, "%T", late)
-		require.Same(t, p, g.raft.peers[1], "%T", late)
+		require.Same(t, p, g.raft.peers.find(1), "%T", late)
 		require.False(t, p.ending, "%T", late)
 	}
 }
@@ -70,7 +70,7 @@ func TestDestructionTakesOnlyWhatIsThePeers(t *testing.T) {
 		g.tick()
 	}
 	g.slow = true
-	ordered := region.Clone(g.raft.peers[1].region)
+	ordered := region.Clone(g.raft.peers.find(1).region)
 	g.run(splitAt("m", func(err error) { require.NoError(t, err) }))
 	g.agree()
 	g.queue = append(g.queue, apply.Work{RegionID: 1, PeerID: 11, Destroy: ordered})
@@ -162,9 +162,9 @@ func TestSleeperIsToldOfItsRemoval(t *testing.T) {
 func TestWhoIsGuidedAsksSoon(t *testing.T) {
 	for _, asleep := range []bool{true, false} {
 		g := newRig(t, threeRegion())
-		p := g.raft.peers[1]
+		p := g.raft.peers.find(1)
 		if asleep {
-			g.raft.hibernate(p)
+			g.raft.hibernator.hibernate(p)
 			require.Empty(t, questions(g.raft, 2*g.raft.cfg.ElectionTicks))
 		}
 		guide := message(1, 12, 11, 0, threeRegion().RegionEpoch.ConfVer+1)
@@ -211,14 +211,14 @@ func TestAReloadedPeerKnowsWhatMadeIt(t *testing.T) {
 	require.NoError(t, err)
 	m.Handle([]Mail{createPeer{RegionID: 7, PeerID: 30, First: message(7, 20, 30, eraftpb.MessageType_MsgHeartbeat, 18)}},
 		1)
-	m.peers[7].snap.installing, m.peers[7].snap.failed = true, true
+	m.peers.find(7).snap.installing, m.peers.find(7).snap.failed = true, true
 	m.Handle([]Mail{Reloaded{RegionID: 7, PeerID: 30}}, 2)
-	require.False(t, m.peers[7].snap.failed)
+	require.False(t, m.peers.find(7).snap.failed)
 	burial := message(7, 41, 30, 0, 17)
 	burial.IsTombstone, burial.Message = true, nil
 	burial.ExtraMsg = &raft_serverpb.ExtraMessage{Type: raft_serverpb.ExtraMessageType_MsgCheckStalePeerResponse}
 	m.Handle([]Mail{Step{burial}}, 3)
-	require.False(t, m.peers[7].ending)
+	require.False(t, m.peers.find(7).ending)
 }
 
 // questions runs ticks of the machine and returns the ticks at which it asked whether its peers are stale.
@@ -280,9 +280,9 @@ func TestSleepersAskTheirLeader(t *testing.T) {
 	m, err := NewRaftMachine(cfg,
 		[]Restored{{Region: threeRegion(), PeerID: 11, Apply: apply.State(at, at), Raft: InitialState(nil)}})
 	require.NoError(t, err)
-	p := m.peers[1]
+	p := m.peers.find(1)
 	m.Handle([]Mail{Step{message(1, 12, 11, eraftpb.MessageType_MsgHeartbeat, 1)}}, 1)
-	m.hibernate(p)
+	m.hibernator.hibernate(p)
 	require.Len(t, questions(m, 4*cfg.RegionHeartbeatTicks), 4)
 	require.True(t, p.hibernation.asleep)
 
@@ -291,7 +291,7 @@ func TestSleepersAskTheirLeader(t *testing.T) {
 	for range 3 * cfg.ElectionTicks {
 		g.tick()
 	}
-	g.raft.hibernate(g.raft.peers[1])
+	g.raft.hibernator.hibernate(g.raft.peers.find(1))
 	for _, from := range []uint64{12, 14} {
 		question := message(1, from, 11, 0, 1)
 		question.ExtraMsg = &raft_serverpb.ExtraMessage{Type: raft_serverpb.ExtraMessageType_MsgCheckStalePeer}
@@ -303,6 +303,6 @@ func TestSleepersAskTheirLeader(t *testing.T) {
 			require.Len(t, g.sent, 1)
 			require.True(t, g.sent[0].IsTombstone)
 		}
-		require.True(t, g.raft.peers[1].hibernation.asleep)
+		require.True(t, g.raft.peers.find(1).hibernation.asleep)
 	}
 }

@@ -49,9 +49,16 @@ import (
 // sends no more messages, and sends its last work to the apply machine. Only then does the apply machine
 // write the batch that moves the source's range to the target.
 
+// merger pursues merges, for their sources and their targets. Its state is in peer.merge.
+type merger struct {
+	*round
+	peers   *roster
+	applies *lazyApply
+	writes  *proposer
+}
+
 // merging is the state of a merge's source at its RaftMachine.
 type merging struct {
-	passive
 	// state is the prepared merge, or nil. It contains the index of the preparation (Commit), and the target
 	// at epoch E (Target).
 	state *raft_serverpb.MergeState
@@ -81,66 +88,50 @@ const declineAfter = 3
 
 // beginMerge checks the target before anything is proposed, because a region must not freeze for an
 // impossible merge.
-func (m *RaftMachine) beginMerge(p *peer, op Merge, done func(error)) error {
+func (mg *merger) beginMerge(p *peer, op Merge, done func(error)) error {
 	if op.Target.GetId() == 0 || op.Target.Id == p.regionID {
 		return errors.Errorf("region %d cannot merge into region %d", p.regionID, op.Target.GetId())
 	}
-	m.toApply(p,
-		apply.Work{RegionID: p.regionID, PeerID: p.id, Merge: &apply.MergeAsk{Begin: true, Target: op.Target, Done: done}})
+	mg.applies.submit(p, apply.Work{Merge: &apply.MergeAsk{Begin: true, Target: op.Target, Done: done}})
 	return nil
 }
 
 // handleMergeBegin proposes the preparation.
-func (m *RaftMachine) handleMergeBegin(mail apply.MergeBegin) {
-	p := m.peers[mail.RegionID]
-	err := m.admitAdmin(p, &AdminRequest{RegionID: mail.RegionID, Op: Merge{Target: mail.Target}})
+func (mg *merger) handleMergeBegin(mail apply.MergeBegin) {
+	p := mg.peers.find(mail.RegionID)
+	err := admitAdmin(p, &AdminRequest{RegionID: mail.RegionID, Op: Merge{Target: mail.Target}})
 	if err == nil {
 		err = rules.CheckMerge(p.region, mail.Target)
 	}
-	if err == nil && m.cluster.Data == registration.KeyspaceData {
-		err = rules.CheckKeyspaces(p.region, mail.Target, m.cluster.Deleted())
+	if err == nil && mg.cluster.Data == registration.KeyspaceData {
+		err = rules.CheckKeyspaces(p.region, mail.Target, mg.cluster.Deleted())
 	}
 	if err == nil {
-		cmd := entry.Part{
-			Kind: entry.PrepareMerge, Epoch: entry.EpochOf(p.region.RegionEpoch),
-			Body: entry.EncodePrepareMerge(mail.Target),
-		}
-		err = m.proposeAdmin(p, cmd, mail.Done)
+		cmd := p.part(entry.PrepareMerge, entry.EncodePrepareMerge(mail.Target))
+		err = mg.writes.proposeAdmin(p, cmd, mail.Done)
 	}
 	if err != nil {
-		m.reply(mail.Done, err)
+		mg.reply(mail.Done, err)
 	}
 	if p != nil {
-		m.markDirty(p)
+		mg.peers.markDirty(p)
 	}
 }
 
-// proposeAdmin appends a change of the region; done is called when it is applied.
-func (m *RaftMachine) proposeAdmin(p *peer, cmd entry.Part, done func(error)) error {
-	if err := p.node.Propose(entry.Encode(cmd)); err != nil {
-		return errors.Annotatef(err, "region %d: cannot propose %s now", p.regionID, cmd.Kind)
-	}
-	m.awaitAdmin(p, cmd.Kind, done)
-	return nil
-}
-
-func (m *RaftMachine) afterMerge(p *peer, c *apply.MergeChanged) {
-	p.region, p.leading.reportNow = c.Region, true
+func (mg *merger) afterMerge(p *peer, c *apply.MergeChanged) {
 	p.merge.state, p.merge.since = c.State, 0
-	m.dropBuilt(p) // it has the old range or old records
-	m.effects.Mail = append(m.effects.Mail,
-		Addressed{Store: true, Mail: regionChanged{Region: c.Region, Into: c.State.GetTarget().GetId()}})
+	p.changeRegion(mg.round, c.Region, c.State.GetTarget().GetId())
 	if p.merge.frozen() {
-		m.abandonWaiting(p, &region.MergingError{RegionID: p.regionID})
-		p.reads.abandon(m, p, &region.MergingError{RegionID: p.regionID})
+		mg.writes.abandonWaiting(p, &region.MergingError{RegionID: p.regionID})
+		p.reads.abandon(mg.round, &region.MergingError{RegionID: p.regionID})
 	}
 }
 
 // pursueMerge runs on the leader in each heartbeat interval while its region is frozen.
-func (m *RaftMachine) pursueMerge(p *peer) {
+func (mg *merger) pursueMerge(p *peer) {
 	g := &p.merge
 	if !g.frozen() || g.yielded || g.yields || !p.isLeader() || p.applied.Term != p.term() || p.admin.Index > 0 ||
-		p.ticks%uint64(m.cfg.HeartbeatTicks) != 0 {
+		p.ticks%uint64(mg.cfg.HeartbeatTicks) != 0 {
 		return
 	}
 	if g.since == 0 || g.term != p.term() {
@@ -150,35 +141,32 @@ func (m *RaftMachine) pursueMerge(p *peer) {
 	for _, pr := range p.node.GetProgress() { // order-free: a conjunction
 		ready = ready && pr.Match >= g.state.Commit
 	}
-	m.toApply(p, apply.Work{RegionID: p.regionID, PeerID: p.id, Merge: &apply.MergeAsk{
+	mg.applies.submit(p, apply.Work{Merge: &apply.MergeAsk{
 		Target: g.state.Target, Source: p.region, Index: g.state.Commit, Ready: ready,
-		Decline: p.ticks-g.since > declineAfter*uint64(m.cfg.ElectionTicks),
+		Decline: p.ticks-g.since > declineAfter*uint64(mg.cfg.ElectionTicks),
 	}})
 }
 
 // handleMergeAnswer handles the target's answer at the source's leader.
-func (m *RaftMachine) handleMergeAnswer(mail apply.MergeAnswer) {
-	p := m.peers[mail.RegionID]
+func (mg *merger) handleMergeAnswer(mail apply.MergeAnswer) {
+	p := mg.peers.find(mail.RegionID)
 	if p == nil || p.ending || p.merge.yielded || p.merge.yields || p.merge.state.GetCommit() != mail.Index ||
 		!p.isLeader() || p.admin.Index > 0 {
 		return
 	}
 	switch {
 	case mail.Refused:
-		cmd := entry.Part{
-			Kind: entry.RollbackMerge, Epoch: entry.EpochOf(p.region.RegionEpoch),
-			Body: entry.EncodeRollbackMerge(mail.Index),
-		}
-		_ = m.proposeAdmin(p, cmd, func(error) {}) // if it is dropped, the next interval repeats it
+		cmd := p.part(entry.RollbackMerge, entry.EncodeRollbackMerge(mail.Index))
+		_ = mg.writes.proposeAdmin(p, cmd, func(error) {}) // if it is dropped, the next interval repeats it
 	case mail.Unknown:
-		m.rotateLeader(p)
+		mg.rotateLeader(p)
 	}
-	m.markDirty(p)
+	mg.peers.markDirty(p)
 }
 
 // rotateLeader transfers the leadership to another store, because the target is missing or lags on this one.
-func (m *RaftMachine) rotateLeader(p *peer) {
-	if p.ticks-p.merge.rotated < uint64(m.cfg.ElectionTicks) {
+func (mg *merger) rotateLeader(p *peer) {
+	if p.ticks-p.merge.rotated < uint64(mg.cfg.ElectionTicks) {
 		return
 	}
 	p.merge.rotated = p.ticks
@@ -190,7 +178,7 @@ func (m *RaftMachine) rotateLeader(p *peer) {
 	}
 	for i := 1; i < n; i++ {
 		q := p.region.Peers[(self+i)%n]
-		if pr, ok := p.node.GetProgress()[q.Id]; ok && m.answers(p, q) && q.Role == metapb.PeerRole_Voter &&
+		if pr, ok := p.node.GetProgress()[q.Id]; ok && p.answers(mg.round, q) && q.Role == metapb.PeerRole_Voter &&
 			pr.Match >= p.merge.state.Commit {
 			if p.node.Raft.LeadTransferee() == raft.None {
 				p.node.TransferLeader(q.Id)
@@ -202,8 +190,8 @@ func (m *RaftMachine) rotateLeader(p *peer) {
 
 // handleCatchUp commits a source's own log up to an index that is known to be committed. The group may no
 // longer have a leader to announce it.
-func (m *RaftMachine) handleCatchUp(mail apply.CatchUp) {
-	p := m.peers[mail.RegionID]
+func (mg *merger) handleCatchUp(mail apply.CatchUp) {
+	p := mg.peers.find(mail.RegionID)
 	if p == nil || p.ending || mail.PeerID != 0 && p.id != mail.PeerID {
 		return
 	}
@@ -218,68 +206,34 @@ func (m *RaftMachine) handleCatchUp(mail apply.CatchUp) {
 	// A peer whose region was absorbed elsewhere must ask again soon, because the target may never absorb it
 	// on this store.
 	p.contact.maybeStale = !mail.Yield
-	m.markDirty(p)
+	mg.peers.markDirty(p)
 }
 
 // handlePrepareAbsorb makes the peer yield, because another region is about to absorb its region.
-func (m *RaftMachine) handlePrepareAbsorb(mail prepareAbsorb) {
-	p := m.peers[mail.RegionID]
+func (mg *merger) handlePrepareAbsorb(mail prepareAbsorb) {
+	p := mg.peers.find(mail.RegionID)
 	if p == nil || p.ending {
 		return
 	}
-	m.prepareAbsorb(p)
-	m.markDirty(p)
+	mg.prepareAbsorb(p)
+	mg.peers.markDirty(p)
 }
 
-// proceed makes the peer yield when it has applied the part of its log that the target needs.
-func (g *merging) proceed(m *RaftMachine, p *peer) {
-	if g.yields && p.applied.Index >= g.catchUp {
+// conclude makes the peer yield when it has applied the part of its log that the target needs.
+func (mg *merger) conclude(p *peer) {
+	if g := &p.merge; g.yields && p.applied.Index >= g.catchUp {
 		g.yields = false
-		m.prepareAbsorb(p)
+		mg.prepareAbsorb(p)
 	}
 }
 
-func (m *RaftMachine) prepareAbsorb(p *peer) {
+func (mg *merger) prepareAbsorb(p *peer) {
 	if !p.merge.yielded {
 		p.merge.yielded = true
-		m.abandonWrites(p, &region.NotFoundError{RegionID: p.regionID})
-		p.reads.abandon(m, p, &region.NotFoundError{RegionID: p.regionID})
-		p.split.abandon(m, p, &region.NotFoundError{RegionID: p.regionID})
-		m.dropBuilt(p)
-		m.withdraw(p)
+		mg.writes.abandonCallers(p, &region.NotFoundError{RegionID: p.regionID})
+		p.dropBuilt(mg.round)
+		p.withdraw(mg.round)
 	}
-	m.toApply(p, apply.Work{RegionID: p.regionID, PeerID: p.id, Yield: true})
-	m.effects.Mail = append(m.effects.Mail, Addressed{Store: true, Mail: absorbPrepared{p.regionID}})
-}
-
-// handleSourceMerged destroys the peer once another region durably has its range. Only its log remains to be
-// deleted.
-func (m *RaftMachine) handleSourceMerged(mail apply.SourceMerged) {
-	p := m.peers[mail.RegionID]
-	if p == nil || p.id != mail.PeerID || p.ending {
-		return
-	}
-	p.ending = true
-	m.updateMemory(p)
-	p.merge.into = mail.Into // the tombstone contains it, for peers that ask
-	m.handleCleared(apply.Cleared{RegionID: p.regionID, PeerID: p.id})
-}
-
-// handleMerged handles a message from another store that this region was absorbed (S8: no removed peer may
-// stay). The StoreMachine knows whether the target still needs the data on this store.
-func (m *RaftMachine) handleMerged(p *peer, msg *raft_serverpb.RaftMessage) {
-	into := &raft_serverpb.MergeState{Target: msg.MergeTarget, Commit: msg.ExtraMsg.GetIndex()}
-	if into.Commit == 0 || !p.initialized() {
-		return
-	}
-	source := apply.DropSource{RegionID: p.regionID, PeerID: p.id, Into: into}
-	m.effects.Mail = append(m.effects.Mail, Addressed{Store: true, Mail: mergedAway{source, p.damage.stuck}})
-}
-
-// handleDropSource destroys a source whose target will never be on this store.
-func (m *RaftMachine) handleDropSource(mail apply.DropSource) {
-	if p := m.peers[mail.RegionID]; p != nil && p.id == mail.PeerID && !p.ending {
-		p.merge.into = mail.Into
-		m.destroy(p)
-	}
+	mg.applies.submit(p, apply.Work{Yield: true})
+	mg.tellStore(absorbPrepared{p.regionID})
 }

@@ -28,8 +28,8 @@ func TestForgottenSourceIsTold(t *testing.T) {
 
 	g := newMergeRig(t)
 	g.run(Step{sent[0]})
-	require.NotNil(t, g.raft.peers[1], "the target is here and may need it")
-	require.True(t, g.raft.peers[1].contact.maybeStale, "it asks again soon")
+	require.NotNil(t, g.raft.peers.find(1), "the target is here and may need it")
+	require.True(t, g.raft.peers.find(1).contact.maybeStale, "it asks again soon")
 
 	lone, err := NewStoreMachine(1, StoreState{
 		Regions:    []Restored{{Region: source, PeerID: 11}},
@@ -80,7 +80,7 @@ func TestATargetThatNeverCameIsSought(t *testing.T) {
 	old := message(target.Id, 22, 21, 0, target.RegionEpoch.ConfVer-1)
 	old.IsTombstone = true
 	m.Handle([]Mail{Step{old}}, 2)
-	require.False(t, m.peers[target.Id].ending, "so says somebody who left before it came")
+	require.False(t, m.peers.find(target.Id).ending, "so says somebody who left before it came")
 	var asked []uint64
 	for range testConfig(1).ElectionTicks {
 		round := m.Handle([]Mail{Tick{}}, 3)
@@ -95,7 +95,7 @@ func TestATargetThatNeverCameIsSought(t *testing.T) {
 	burial := message(target.Id, 22, 21, 0, target.RegionEpoch.ConfVer+1)
 	burial.IsTombstone = true
 	m.Handle([]Mail{Step{burial}}, 5)
-	require.True(t, m.peers[target.Id].ending)
+	require.True(t, m.peers.find(target.Id).ending)
 	store.Handle([]Mail{peerDestroyed{RegionID: target.Id, PeerID: 21, Region: target}}, 6)
 	require.Equal(t, []Addressed{{RegionID: 1, Mail: away.DropSource}}, store.Handle([]Mail{away}, 7).Mail)
 }
@@ -117,7 +117,7 @@ func TestATargetDoesNotWaitForAStuckSource(t *testing.T) {
 			Type: raft_serverpb.ExtraMessageType_MsgCheckStalePeerResponse, Index: into.Commit,
 		}
 		g.run(Step{told})
-		require.Equal(t, stuck, g.raft.peers[target.Id].damage.stuck)
+		require.Equal(t, stuck, g.raft.peers.find(target.Id).damage.stuck)
 	}
 }
 

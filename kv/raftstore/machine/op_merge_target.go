@@ -2,7 +2,6 @@ package machine
 
 import (
 	"github.com/pingcap/kvproto/pkg/metapb"
-	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
@@ -26,43 +25,39 @@ import (
 // handleMergeCall proposes to commit or to decline the merge, if this peer leads the target. Otherwise it
 // forwards the call to the leader, because the balancers may never move the leaders of source and target to
 // the same store.
-func (m *RaftMachine) handleMergeCall(mail apply.MergeCall) {
-	p := m.peers[mail.RegionID]
+func (mg *merger) handleMergeCall(mail apply.MergeCall) {
+	p := mg.peers.find(mail.RegionID)
 	if p == nil || p.ending {
 		return
 	}
 	body := entry.CommitMergeBody{Declined: mail.Decline, Index: mail.Index, Source: mail.Source}
 	if lead := p.leader(); p.isLeader() {
-		m.proposeCommitMerge(p, mail.Expected.RegionEpoch, body)
+		mg.proposeCommitMerge(p, mail.Expected.RegionEpoch, body)
 	} else if lead != nil {
-		msg := &raft_serverpb.RaftMessage{
-			RegionId: p.regionID, FromPeer: p.self(m.cfg.StoreID), ToPeer: lead, RegionEpoch: mail.Expected.RegionEpoch,
-		}
+		msg := p.messageTo(mg.cfg.StoreID, lead)
+		msg.RegionEpoch = mail.Expected.RegionEpoch
 		storemsg.CommitMerge(body).Put(msg)
-		m.effects.Send = append(m.effects.Send, msg)
+		mg.send(msg)
 	}
-	m.markDirty(p)
+	mg.peers.markDirty(p)
 }
 
 // handleMergeCallMessage handles a call that another store's peer has forwarded. A late call is harmless: its
 // claims about the source remain true until the target's epoch changes, and after that the part has no
 // effect.
-func (m *RaftMachine) handleMergeCallMessage(p *peer, expected *metapb.RegionEpoch, call storemsg.CommitMerge) {
+func (mg *merger) handleMergeCallMessage(p *peer, expected *metapb.RegionEpoch, call storemsg.CommitMerge) {
 	if p.isLeader() {
-		m.proposeCommitMerge(p, expected, entry.CommitMergeBody(call))
-		m.markDirty(p)
+		mg.proposeCommitMerge(p, expected, entry.CommitMergeBody(call))
+		mg.peers.markDirty(p)
 	}
 }
 
 // proposeCommitMerge proposes the entry that the source has requested, if the target still has the expected
 // epoch. The source repeats the call until it is answered.
-func (m *RaftMachine) proposeCommitMerge(p *peer, expected *metapb.RegionEpoch, body entry.CommitMergeBody) {
+func (mg *merger) proposeCommitMerge(p *peer, expected *metapb.RegionEpoch, body entry.CommitMergeBody) {
 	if p.admin.Index > 0 || p.merge.frozen() || !region.SameEpoch(p.region.RegionEpoch, expected) {
 		return
 	}
-	cmd := entry.Part{
-		Kind: entry.CommitMerge, Epoch: entry.EpochOf(p.region.RegionEpoch),
-		Body: entry.EncodeCommitMerge(body),
-	}
-	_ = m.proposeAdmin(p, cmd, func(error) {})
+	cmd := p.part(entry.CommitMerge, entry.EncodeCommitMerge(body))
+	_ = mg.writes.proposeAdmin(p, cmd, func(error) {})
 }

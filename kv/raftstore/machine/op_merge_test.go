@@ -173,12 +173,12 @@ func TestAReloadedSourceStillYields(t *testing.T) {
 		found := twoFound().Regions
 		m, err := NewRaftMachine(testConfig(1), found)
 		require.NoError(t, err)
-		old := m.peers[1]
+		old := m.peers.find(1)
 		old.snap.installing, old.snap.failed = true, true
 		old.merge.catchUp, old.merge.yields, old.merge.yielded = logstore.InitIndex, !done, done
 		round := m.Handle([]Mail{Reloaded{RegionID: 1, PeerID: 11, Restored: found[0], State: found[0].Raft}}, 1)
-		require.NotSame(t, old, m.peers[1])
-		require.True(t, m.peers[1].merge.yielded)
+		require.NotSame(t, old, m.peers.find(1))
+		require.True(t, m.peers.find(1).merge.yielded)
 		require.Len(t, round.Apply, map[bool]int{false: 1, true: 0}[done])
 		for _, v := range round.Views {
 			require.True(t, v.Gone)

@@ -15,7 +15,7 @@ import "github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 // handleObserve neither wakes a hibernating peer nor waits for anything.
 func (m *RaftMachine) handleObserve(o Observe) {
 	work := apply.Work{RegionID: o.RegionID, Observe: &o.Observe}
-	p := m.peers[o.RegionID]
+	p := m.peers.find(o.RegionID)
 	if p == nil {
 		m.effects.Apply = append(m.effects.Apply, work) // the apply machine rejects it
 		return
@@ -26,6 +26,5 @@ func (m *RaftMachine) handleObserve(o Observe) {
 	case p.observer == o.Observer:
 		p.observer = 0
 	}
-	work.PeerID = p.id
-	m.toApply(p, work)
+	m.applies.submit(p, work)
 }

@@ -22,6 +22,15 @@ import (
 // Reads with a lease do not come here (RegionView.StillHolds). Raft's LeaseEnd defines the lease, and pair
 // leases extend it (pair_lease.go).
 
+// reader gets read indexes, and grants the reads that wait for them.
+type reader struct {
+	*round
+	peers *roster
+
+	// nextRead numbers the requests of all peers.
+	nextRead uint64
+}
+
 // reads are the reads that wait in a peer.
 type reads struct {
 	// queue contains the reads that have not requested an index yet, and batches the others.
@@ -46,17 +55,17 @@ type readBatch struct {
 // replicaReadTimeouts is the number of election timeouts for which a follower waits for its leader's answer.
 const replicaReadTimeouts = 2
 
-func (m *RaftMachine) handleRead(r *ReadRequest) {
-	p := m.peers[r.RegionID]
-	if err := m.admitRead(p, r); err != nil {
-		m.effects.Reply = append(m.effects.Reply, Reply{Grant: r.Grant, Err: err})
+func (rd *reader) handleRead(r *ReadRequest) {
+	p := rd.peers.find(r.RegionID)
+	if err := admitRead(p, r); err != nil {
+		rd.refuseReads(err, r)
 		return
 	}
 	p.reads.queue = append(p.reads.queue, r)
-	m.markDirty(p)
+	rd.peers.markDirty(p)
 }
 
-func (m *RaftMachine) admitRead(p *peer, r *ReadRequest) error {
+func admitRead(p *peer, r *ReadRequest) error {
 	if p == nil {
 		return &region.NotFoundError{RegionID: r.RegionID}
 	}
@@ -85,40 +94,40 @@ func (m *RaftMachine) admitRead(p *peer, r *ReadRequest) error {
 }
 
 // requestReadIndex sends one request for all reads of this round.
-func (m *RaftMachine) requestReadIndex(p *peer) {
+func (rd *reader) requestReadIndex(p *peer) {
 	if len(p.reads.queue) == 0 || p.electing() {
 		return
 	}
 	b := &readBatch{reads: p.reads.queue, firstRequestAt: p.ticks}
 	p.reads.batches, p.reads.queue = append(p.reads.batches, b), nil
-	m.ask(p, b)
+	rd.ask(p, b)
 }
 
 // ask sends a request that contains the peer, the start of the store and a number. A late answer to a request
 // of an earlier start, or of another peer, must not answer this one (R9).
-func (m *RaftMachine) ask(p *peer, b *readBatch) {
-	m.nextRead++
-	b.id, b.lastRequestAt = m.nextRead, p.ticks
+func (rd *reader) ask(p *peer, b *readBatch) {
+	rd.nextRead++
+	b.id, b.lastRequestAt = rd.nextRead, p.ticks
 	ctx := binary.BigEndian.AppendUint64(make([]byte, 0, 24), p.id)
-	ctx = binary.BigEndian.AppendUint64(ctx, m.cfg.Seed)
+	ctx = binary.BigEndian.AppendUint64(ctx, rd.cfg.Seed)
 	p.node.ReadIndex(binary.BigEndian.AppendUint64(ctx, b.id))
 }
 
 // retryReads repeats requests that have no answer after an election timeout. On a follower, reads fail after
 // replicaReadTimeouts.
-func (m *RaftMachine) retryReads(p *peer) {
+func (rd *reader) retryReads(p *peer) {
 	kept := p.reads.batches[:0]
 	for _, b := range p.reads.batches {
-		timeout := uint64(m.cfg.ElectionTicks)
+		timeout := uint64(rd.cfg.ElectionTicks)
 		switch {
 		case !p.isLeader() && p.ticks-b.firstRequestAt >= replicaReadTimeouts*timeout:
-			m.refuseReads(b.reads, &region.ReadIndexNotReadyError{
+			rd.refuseReads(&region.ReadIndexNotReadyError{
 				RegionID: p.regionID,
 				Reason:   "the leader does not answer, or this replica lags",
-			})
+			}, b.reads...)
 			continue
 		case b.index == 0 && p.ticks-b.lastRequestAt >= timeout:
-			m.ask(p, b)
+			rd.ask(p, b)
 		}
 		kept = append(kept, b)
 	}
@@ -127,8 +136,8 @@ func (m *RaftMachine) retryReads(p *peer) {
 }
 
 // confirmRead records the index in raft's answer.
-func (m *RaftMachine) confirmRead(p *peer, ctx []byte, index uint64) {
-	if len(ctx) != 24 || binary.BigEndian.Uint64(ctx) != p.id || binary.BigEndian.Uint64(ctx[8:]) != m.cfg.Seed {
+func (rd *reader) confirmRead(p *peer, ctx []byte, index uint64) {
+	if len(ctx) != 24 || binary.BigEndian.Uint64(ctx) != p.id || binary.BigEndian.Uint64(ctx[8:]) != rd.cfg.Seed {
 		return
 	}
 	for _, b := range p.reads.batches {
@@ -139,7 +148,7 @@ func (m *RaftMachine) confirmRead(p *peer, ctx []byte, index uint64) {
 }
 
 // grantReads answers the reads whose index is applied.
-func (m *RaftMachine) grantReads(p *peer) {
+func (rd *reader) grantReads(p *peer) {
 	if len(p.reads.batches) == 0 || p.snap.installing || p.isLeader() && p.applied.Term != p.term() {
 		return
 	}
@@ -151,33 +160,34 @@ func (m *RaftMachine) grantReads(p *peer) {
 		}
 		p.reads.granted = true
 		for _, r := range b.reads {
-			m.grant(p, r)
+			rd.grant(p, r)
 		}
 	}
 	clear(p.reads.batches[len(kept):])
 	p.reads.batches = kept
 }
 
-func (m *RaftMachine) grant(p *peer, r *ReadRequest) {
+func (rd *reader) grant(p *peer, r *ReadRequest) {
 	if r.Version != p.region.RegionEpoch.Version {
-		m.refuseReads([]*ReadRequest{r}, p.epochNotMatch())
+		rd.refuseReads(p.epochNotMatch(), r)
 		return
 	}
-	m.effects.Reply = append(m.effects.Reply,
+	rd.effects.Reply = append(rd.effects.Reply,
 		Reply{Grant: r.Grant, Read: ReadGrant{Region: p.region, Term: p.applied.Term}})
 }
 
-func (s *reads) busy(*peer) bool { return len(s.queue) > 0 || len(s.batches) > 0 }
+func (s *reads) busy() bool { return len(s.queue) > 0 || len(s.batches) > 0 }
 
-// proceed rejects the reads of a peer that does not lead. Reads that accept any replica continue as long as
+// conclude rejects the reads of a peer that does not lead. Reads that accept any replica continue as long as
 // there is a leader to ask.
-func (s *reads) proceed(m *RaftMachine, p *peer) {
-	if p.isLeader() || p.electing() || !s.busy(p) {
+func (rd *reader) conclude(p *peer) {
+	s := &p.reads
+	if p.isLeader() || p.electing() || !s.busy() {
 		return
 	}
 	err := p.notLeader()
 	if p.leader() == nil {
-		s.abandon(m, p, err)
+		s.abandon(rd.round, err)
 		return
 	}
 	kept := s.batches[:0]
@@ -187,7 +197,7 @@ func (s *reads) proceed(m *RaftMachine, p *peer) {
 			if r.Replica {
 				mine = append(mine, r)
 			} else {
-				m.refuseReads([]*ReadRequest{r}, err)
+				rd.refuseReads(err, r)
 			}
 		}
 		if b.reads = mine; len(mine) > 0 {
@@ -198,16 +208,10 @@ func (s *reads) proceed(m *RaftMachine, p *peer) {
 	s.batches = kept
 }
 
-func (s *reads) abandon(m *RaftMachine, _ *peer, err error) {
+func (s *reads) abandon(r *round, err error) {
 	for _, b := range s.batches {
-		m.refuseReads(b.reads, err)
+		r.refuseReads(err, b.reads...)
 	}
-	m.refuseReads(s.queue, err)
+	r.refuseReads(err, s.queue...)
 	s.batches, s.queue = nil, nil
-}
-
-func (m *RaftMachine) refuseReads(reads []*ReadRequest, err error) {
-	for _, r := range reads {
-		m.effects.Reply = append(m.effects.Reply, Reply{Grant: r.Grant, Err: err})
-	}
 }

@@ -39,12 +39,12 @@ func (Recover) IsMail() {}
 const quietBeforeRecover = 2
 
 func (m *RaftMachine) handleRecover(f *apply.RecoverRequest) {
-	p := m.peers[f.RegionID]
+	p := m.peers.find(f.RegionID)
 	if p == nil || p.ending || p.removed {
 		m.reply(f.Done, &region.NotFoundError{RegionID: f.RegionID})
 		return
 	}
-	m.markDirty(p)
+	m.peers.markDirty(p)
 	done, err := f.Judge(p.region)
 	switch {
 	case err != nil || done:
@@ -53,7 +53,7 @@ func (m *RaftMachine) handleRecover(f *apply.RecoverRequest) {
 		m.reply(f.Done, &region.MismatchPeerIDError{Requested: f.PeerID, Actual: p.id})
 	case p.isLeader() && f.GiveUp && p.damage.stuck: // it leads because no other peer has more data
 		m.recoverPeer(p, f)
-	case p.isLeader() || p.leader() != nil && m.leaderSilence(p) < uint64(quietBeforeRecover*m.cfg.ElectionTicks):
+	case p.isLeader() || p.leader() != nil && p.leaderSilence(m.ticks) < uint64(quietBeforeRecover*m.cfg.ElectionTicks):
 		m.reply(f.Done, errors.Errorf("region %d has a leader, or had one recently: it has not lost its majority", f.RegionID))
 	case p.snap.installing || p.snap.reserved:
 		m.reply(f.Done, errors.Errorf("region %d: peer %d is installing a snapshot, try again", f.RegionID, p.id))
@@ -74,7 +74,7 @@ func (m *RaftMachine) recoverPeer(p *peer, f *apply.RecoverRequest) {
 		m.reply(f.Done, errors.Errorf("region %d: peer %d is still writing its log, try again", f.RegionID, p.id))
 		return
 	}
-	m.toApply(p, apply.Work{RegionID: p.regionID, PeerID: p.id, Entries: entries, Recover: f})
+	m.applies.submit(p, apply.Work{Entries: entries, Recover: f})
 }
 
 func (m *RaftMachine) afterRecover(p *peer, r *metapb.Region) {
@@ -82,11 +82,9 @@ func (m *RaftMachine) afterRecover(p *peer, r *metapb.Region) {
 		panic(err) // one voter is a valid configuration
 	}
 	p.noteDeparted(p.region, r)
-	p.region, p.damage.reason, p.damage.stuck = r, "", false
-	p.node.SetStall(m.stallOf(p))
-	m.dropBuilt(p)
-	p.leading.reportNow = true
-	m.effects.Mail = append(m.effects.Mail, Addressed{Store: true, Mail: regionChanged{Region: r}})
+	p.damage.reason, p.damage.stuck = "", false
+	p.node.SetStall(m.stall.ofPeer(p))
+	p.changeRegion(m.round, r, 0)
 	if err := p.node.Campaign(); err != nil {
 		panic(err) // Campaign never returns an error
 	}

@@ -1,7 +1,6 @@
 package machine
 
 import (
-	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -62,7 +61,7 @@ func TestWritesAreCounted(t *testing.T) {
 	found := g.measurements()
 	require.Len(t, found, 1)
 	require.False(t, found[0].Background)
-	ask := AskSplit{Region: g.raft.peers[1].region, Count: 1}
+	ask := AskSplit{Region: g.raft.peers.find(1).region, Count: 1}
 	g.run(Measured{Task: found[0], Size: 107, Count: 14, Keys: [][]byte{[]byte("kd")}})
 	require.Contains(t, g.asked, SchedulerCall(ask))
 	g.asked = nil
@@ -139,9 +138,9 @@ func TestBothPartsOfASplitAreCounted(t *testing.T) {
 	old := g.counting()
 	g.run(splitAt("kd", ignore))
 	g.agree()
-	require.False(t, g.raft.peers[1].size.known)
+	require.False(t, g.raft.peers.find(1).size.Known())
 	g.run(Measured{Task: old, Size: 80, Count: 20})
-	require.False(t, g.raft.peers[1].size.known)
+	require.False(t, g.raft.peers.find(1).size.Known())
 	counted := map[uint64]uint64{}
 	for range 2 {
 		task := g.counting()
@@ -156,82 +155,9 @@ func TestFailedCountsAreRepeated(t *testing.T) {
 	g := sizedRig(t)
 	g.run(Measured{Task: g.counting(), Failed: true})
 	require.Empty(t, g.measurements(), "not at once")
-	require.False(t, g.raft.peers[1].size.known)
+	require.False(t, g.raft.peers.find(1).size.Known())
 	g.run(Measured{Task: g.counting(), Size: 1, Count: 1})
-	require.True(t, g.raft.peers[1].size.known)
-}
-
-// Between two counts a leader knows its region's approximate size, although it does not see which writes
-// replace a pair. This needs few counts, even while the region grows.
-func TestOverwritesAddNoKeys(t *testing.T) {
-	limits := SplitLimits{MaxSize: 144 << 20, MaxKeys: 1_440_000, SplitKeys: 960_000, Diff: 6 << 20}
-	const pair, round = 20, 10_000
-	for _, added := range []uint64{0, round / 3, round} {
-		t.Run(fmt.Sprintf("%d new keys in %d writes", added, round), func(t *testing.T) {
-			var w sizeWatch
-			truth, counts := uint64(5001), 0
-			w.count(sizes{truth * pair, truth}, w.applied)
-			for range 60 {
-				w.applied.keys += round
-				w.applied.bytes += round * pair
-				truth += added
-				if w.urgent(&limits) {
-					counts++
-					w.count(sizes{truth * pair, truth}, w.applied)
-				}
-				require.LessOrEqual(t, w.now().keys, truth+limits.SplitKeys/16)
-				if counts > 0 {
-					require.InEpsilon(t, truth, w.now().keys, 0.01)
-					require.InEpsilon(t, truth*pair, w.now().bytes, 0.01)
-				}
-			}
-			require.LessOrEqual(t, counts, 3)
-		})
-	}
-}
-
-// A region with the versions of one key cannot be split, so the cost of reading it must not grow with its
-// size.
-func TestAnIndivisibleRegionIsSeldomRead(t *testing.T) {
-	limits := SplitLimits{MaxSize: 1e12, SplitSize: 1e12, Diff: 1e12, MaxKeys: 1500, SplitKeys: 1000}
-	var w sizeWatch
-	w.count(sizes{}, w.applied)
-	read := uint64(0)
-	for range 100_000 {
-		w.applied.bytes += 50
-		w.applied.keys++
-		if w.urgent(&limits) {
-			read += w.applied.keys
-			w.count(w.applied.sizes, w.applied)
-		}
-	}
-	require.Less(t, read, 6*w.applied.keys)
-	require.Greater(t, w.measured.keys, w.applied.keys*3/4)
-}
-
-// A region just below its limit is seldom read while its pairs are overwritten. When new keys follow, it is
-// read before it is much too large.
-func TestOverwritesNearTheLimit(t *testing.T) {
-	limits := SplitLimits{MaxSize: 144 << 20, SplitSize: 96 << 20, MaxKeys: 1e9, SplitKeys: 1e9, Diff: 6 << 20}
-	const step = 1 << 20
-	var w sizeWatch
-	truth, counts := sizes{142 << 20, 142}, 0
-	w.count(truth, w.applied)
-	write := func() (urgent bool) {
-		w.applied.bytes += step
-		w.applied.keys++
-		return w.urgent(&limits)
-	}
-	for range 6 + 4*50 {
-		if write() {
-			counts++
-			w.count(truth, w.applied)
-		}
-	}
-	require.Equal(t, 1+4, counts, "one count after Diff, then one for each 50 MiB")
-	for truth.bytes += step; !write(); truth.bytes += step {
-		require.Less(t, truth.bytes, limits.MaxSize+limits.SplitSize/2)
-	}
+	require.True(t, g.raft.peers.find(1).size.Known())
 }
 
 func TestAFullKeyspaceIsCountedAfterOneDeletion(t *testing.T) {

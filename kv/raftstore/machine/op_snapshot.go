@@ -9,6 +9,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/diskbudget"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/rules"
 	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/proto/region"
@@ -33,8 +34,15 @@ import (
 //          acknowledgement sent, and the marker cleared. After a crash in between, the next start finishes
 //          the install that the marker describes (S2: new data must not remain with the old log).
 
+// snapshotter has snapshots built, and installs those that arrive. Its state is in peer.snap.
+type snapshotter struct {
+	*round
+	peers   *roster
+	disks   *diskbudget.Budget
+	applies *lazyApply
+}
+
 type snapshotState struct {
-	passive
 	// building: a BuildSnapshot job is running. reserved: a range is reserved, and raft has not decided about
 	// the snapshot.
 	building, reserved bool
@@ -52,7 +60,7 @@ type snapshotState struct {
 	after  []*raft_serverpb.RaftMessage
 }
 
-func (s *snapshotState) busy(*peer) bool {
+func (s *snapshotState) busy() bool {
 	return s.building || s.reserved || s.offered != nil || s.installing
 }
 
@@ -61,85 +69,88 @@ func (s *snapshotState) uses(at logstore.EntryID) bool {
 	return s.installing && s.at == at || s.offered != nil && snapshotEntryID(s.offered.Message.Snapshot) == at
 }
 
-func (m *RaftMachine) receiveSnapshot(p *peer, msg *raft_serverpb.RaftMessage) {
+// decodeSnapshot returns what a snapshot contains besides its data.
+func decodeSnapshot(s *eraftpb.Snapshot) (*apply.Installation, error) {
 	var data raft_serverpb.RaftSnapshotData
+	if err := data.Unmarshal(s.GetData()); err != nil {
+		return nil, err
+	}
+	merge, err := rules.MergeStateOf(&data)
+	if err != nil {
+		return nil, err
+	}
+	gaps, err := gap.OfSnapshot(s.GetData())
+	return &apply.Installation{
+		Region: data.Region, At: snapshotEntryID(s), Merge: merge, Records: data.MergedRecords, Gaps: gaps,
+	}, err
+}
+
+func (sn *snapshotter) receiveSnapshot(p *peer, msg *raft_serverpb.RaftMessage) {
 	at := snapshotEntryID(msg.Message.GetSnapshot())
-	err := data.Unmarshal(msg.Message.GetSnapshot().GetData())
-	if err == nil {
-		_, err = rules.MergeStateOf(&data)
-	}
-	if err == nil {
-		_, err = gap.OfSnapshot(msg.Message.GetSnapshot().GetData())
-	}
+	data, err := decodeSnapshot(msg.Message.GetSnapshot())
 	if err != nil || data.Region.GetId() != p.regionID || p.snap.installing || p.snap.offered != nil {
 		if !p.snap.uses(at) { // the same snapshot may arrive twice
-			m.dropReceived(p.regionID, at)
+			sn.dropReceived(p.regionID, at)
 		}
 		return
 	}
 	p.snap.offered = msg
-	m.effects.Mail = append(m.effects.Mail,
-		Addressed{Store: true, Mail: reserveRange{Region: data.Region, Records: data.MergedRecords}})
+	sn.tellStore(reserveRange{Region: data.Region, Records: data.Records})
 }
 
-// handleRangeReserved passes the snapshot to raft if its range is reserved.
-func (m *RaftMachine) handleRangeReserved(mail rangeReserved) {
-	p := m.peers[mail.RegionID]
+// handleRangeReserved returns a peer and the snapshot that its raft node may now receive, or nil.
+func (sn *snapshotter) handleRangeReserved(mail rangeReserved) (*peer, *raft_serverpb.RaftMessage) {
+	p := sn.peers.find(mail.RegionID)
 	if p == nil || p.ending || p.snap.offered == nil {
-		m.effects.Mail = append(m.effects.Mail, Addressed{Store: true, Mail: releaseRange{mail.RegionID}})
-		return
+		sn.tellStore(releaseRange{mail.RegionID})
+		return nil, nil
 	}
-	msg := p.snap.offered
 	if !mail.Granted {
 		p.snap.offered = nil // the data stays, so that the leader's next attempt sends only a message
-		return
+		return nil, nil
 	}
 	p.snap.reserved, p.snap.absorbs = true, mail.Absorbs
-	m.step(p, msg)
-	m.markDirty(p)
+	return p, p.snap.offered
 }
 
-// proceed releases the reservation if raft ignored the snapshot, because it was outdated or the log already
+// conclude releases the reservation if raft ignored the snapshot, because it was outdated or the log already
 // has its entries.
-func (s *snapshotState) proceed(m *RaftMachine, p *peer) {
+func (sn *snapshotter) conclude(p *peer) {
+	s := &p.snap
 	if !s.reserved {
 		return
 	}
 	offered := s.offered
 	s.reserved, s.offered = false, nil
 	if !s.installing {
-		m.dropReceived(p.regionID, snapshotEntryID(offered.Message.Snapshot))
-		m.effects.Mail = append(m.effects.Mail, Addressed{Store: true, Mail: releaseRange{p.regionID}})
+		sn.dropReceived(p.regionID, snapshotEntryID(offered.Message.Snapshot))
+		sn.tellStore(releaseRange{p.regionID})
 	}
 }
 
-// installSnapshot starts the install, and delays all messages that depend on the Ready's durable state until
-// it is done.
-func (m *RaftMachine) installSnapshot(p *peer, rd *raft.Ready) {
-	var data raft_serverpb.RaftSnapshotData
-	err := data.Unmarshal(rd.Snapshot.Data)
-	if err != nil {
-		panic("machine: raft accepted a snapshot that receiveSnapshot rejects: " + err.Error())
-	}
+// installSnapshot starts the install of a snapshot that raft has accepted. after are the messages that depend
+// on the Ready's durable state. They wait until the install is done.
+func (sn *snapshotter) installSnapshot(p *peer, rd *raft.Ready, after []*raft_serverpb.RaftMessage) {
 	if len(rd.Entries) > 0 {
 		panic(fmt.Sprintf("machine: %s: a Ready has a snapshot and entries from index %d on", p, rd.Entries[0].Index))
 	}
-	p.snap.installing, p.snap.number, p.snap.at = true, p.persist.base+rd.Number, snapshotEntryID(&rd.Snapshot)
-	p.snap.after = m.envelopes(p, nil, rd.PersistedMessages)
-	merge, _ := rules.MergeStateOf(&data) // receiveSnapshot has checked it
-	gaps, _ := gap.OfSnapshot(rd.Snapshot.Data)
-	m.toApply(p, apply.Work{
-		RegionID: p.regionID, PeerID: p.id,
-		Install: &apply.Installation{
-			Region: data.Region, At: p.snap.at, Merge: merge, Records: data.MergedRecords,
-			Absorbs: p.snap.absorbs, Gaps: gaps,
-		},
-	})
+	p.snap.number, p.snap.after = p.persist.base+rd.Number, after
+	sn.replaceData(p, &rd.Snapshot, false)
+}
+
+// replaceData makes the apply machine replace a peer's data with a snapshot whose range is reserved.
+func (sn *snapshotter) replaceData(p *peer, s *eraftpb.Snapshot, keepsLog bool) {
+	install, err := decodeSnapshot(s)
+	if err != nil {
+		panic("machine: cannot decode a snapshot that receiveSnapshot has checked: " + err.Error())
+	}
+	install.Absorbs, install.KeepsLog = p.snap.absorbs, keepsLog
+	p.snap.installing, p.snap.at = true, install.At
+	sn.applies.submit(p, apply.Work{Install: install})
 }
 
 // resetLog resets the log once the data engine durably has the snapshot.
-func (m *RaftMachine) resetLog(p *peer, res *apply.Results) {
-	m.healed(p)
+func (sn *snapshotter) resetLog(p *peer, res *apply.Results) {
 	p.region, p.applied, p.check = res.Merge.Region, res.Applied, HashCheck{}
 	p.damage.reason, p.damage.stuck = "", false
 	p.merge.state, p.merge.since = res.Merge.State, 0
@@ -147,34 +158,34 @@ func (m *RaftMachine) resetLog(p *peer, res *apply.Results) {
 	task := LogWrite{PeerID: p.id, Number: p.snap.number, After: p.snap.after}
 	task.RegionID, task.Reset, task.Sync, task.State = p.regionID, true, true, p.stateToSync()
 	p.snap.after, p.persist.given = nil, p.snap.number
-	m.effects.Write = append(m.effects.Write, task)
-	m.effects.Mail = append(m.effects.Mail,
-		Addressed{Store: true, Mail: regionChanged{Region: p.region, Into: p.merge.state.GetTarget().GetId()}})
-	if !p.merge.yielded {
-		m.publish(p) // another region may take over a part of the former range from here on
-	}
+	sn.effects.Write = append(sn.effects.Write, task)
+	sn.tellStore(regionChanged{Region: p.region, Into: p.merge.state.GetTarget().GetId()})
 }
 
 // snapshotInstalled lets raft continue after the log was reset.
-func (m *RaftMachine) snapshotInstalled(p *peer) {
+func (sn *snapshotter) snapshotInstalled(p *peer) {
 	p.snap.installing = false
 	p.node.Applied(p.snap.at.Index)
-	m.toApply(p, apply.Work{RegionID: p.regionID, PeerID: p.id, ClearMarker: true})
-	m.dropReceived(p.regionID, p.snap.at)
+	sn.applies.submit(p, apply.Work{ClearMarker: true})
+	sn.dropReceived(p.regionID, p.snap.at)
 }
 
-// refusedLately reports whether a full store has rejected a snapshot within the last few election timeouts.
-// Without this pause the leader would build another one at each heartbeat.
-func (m *RaftMachine) refusedLately(p *peer) bool {
+// buildIfWanted starts to build the snapshot that raft has requested. After a full store has rejected one, it
+// pauses for a few election timeouts. Otherwise the leader would build another one at each heartbeat.
+func (sn *snapshotter) buildIfWanted(p *peer) {
 	const pause = 5
-	return p.snap.refusedAt > 0 && p.ticks-p.snap.refusedAt < pause*uint64(m.cfg.ElectionTicks)
+	refused := p.snap.refusedAt > 0 && p.ticks-p.snap.refusedAt < pause*uint64(sn.cfg.ElectionTicks)
+	if p.log.wantSnapshot && !p.snap.building && !refused {
+		p.snap.building = true
+		sn.run(BuildSnapshot{RegionID: p.regionID, PeerID: p.id})
+	}
 }
 
-func (m *RaftMachine) handleSnapshotBuilt(mail SnapshotBuilt) {
-	p := m.peers[mail.RegionID]
-	if p == nil || p.id != mail.PeerID || p.ending {
+func (sn *snapshotter) handleSnapshotBuilt(mail SnapshotBuilt) {
+	p := sn.peers.live(mail.RegionID, mail.PeerID)
+	if p == nil {
 		if mail.Snapshot != nil {
-			m.effects.Jobs = append(m.effects.Jobs, DropSnapshot{RegionID: mail.RegionID, At: snapshotEntryID(mail.Snapshot)})
+			sn.run(DropSnapshot{RegionID: mail.RegionID, At: snapshotEntryID(mail.Snapshot)})
 		}
 		return
 	}
@@ -183,22 +194,22 @@ func (m *RaftMachine) handleSnapshotBuilt(mail SnapshotBuilt) {
 		return // raft repeats the request after the follower's next answer
 	}
 	if old := p.log.snapshot; old == nil || snapshotEntryID(old) != snapshotEntryID(mail.Snapshot) {
-		m.dropBuilt(p)
+		p.dropBuilt(sn.round)
 	}
 	p.log.snapshot = mail.Snapshot
 	p.node.SnapshotAvailable()
-	m.markDirty(p)
+	sn.peers.markDirty(p)
 }
 
-func (m *RaftMachine) handleSnapshotSent(mail SnapshotSent) {
-	p := m.peers[mail.RegionID]
+func (sn *snapshotter) handleSnapshotSent(mail SnapshotSent) {
+	p := sn.peers.find(mail.RegionID)
 	if p == nil || p.ending || !p.isLeader() {
 		return
 	}
 	if !mail.OK {
 		// The held snapshot may be the cause, so the next attempt gets a new one.
-		m.dropBuilt(p)
-		if q := region.FindPeer(p.region, mail.ToPeer); q != nil && m.fullDisks[q.StoreId] != disk_usage.DiskUsage_Normal {
+		p.dropBuilt(sn.round)
+		if q := region.FindPeer(p.region, mail.ToPeer); q != nil && sn.disks.Usage(q.StoreId) != disk_usage.DiskUsage_Normal {
 			p.snap.refusedAt = p.ticks // it may have no room for a long time
 		}
 	}
@@ -206,19 +217,19 @@ func (m *RaftMachine) handleSnapshotSent(mail SnapshotSent) {
 		p.noteRecovering(mail.ToPeer)
 	}
 	p.node.ReportSnapshot(mail.ToPeer, mail.OK)
-	m.markDirty(p)
+	sn.peers.markDirty(p)
 }
 
 // dropBuilt releases the snapshot that was built last.
-func (m *RaftMachine) dropBuilt(p *peer) {
+func (p *peer) dropBuilt(r *round) {
 	if p.log.snapshot != nil {
-		m.effects.Jobs = append(m.effects.Jobs, DropSnapshot{RegionID: p.regionID, At: snapshotEntryID(p.log.snapshot)})
+		r.run(DropSnapshot{RegionID: p.regionID, At: snapshotEntryID(p.log.snapshot)})
 		p.log.snapshot = nil
 	}
 }
 
-func (m *RaftMachine) dropReceived(regionID uint64, at logstore.EntryID) {
-	m.effects.Jobs = append(m.effects.Jobs, DropSnapshot{RegionID: regionID, At: at, Received: true})
+func (r *round) dropReceived(regionID uint64, at logstore.EntryID) {
+	r.run(DropSnapshot{RegionID: regionID, At: at, Received: true})
 }
 
 func snapshotEntryID(s *eraftpb.Snapshot) logstore.EntryID {

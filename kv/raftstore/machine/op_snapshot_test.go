@@ -37,7 +37,7 @@ func TestCompactionBehindASnapshotOnItsWayKeepsTheCommit(t *testing.T) {
 			MsgType: eraftpb.MessageType_MsgAppend, Index: logstore.InitIndex, LogTerm: logstore.InitTerm,
 			Commit: logstore.InitIndex + 3, Entries: entries,
 		})})
-		require.EqualValues(t, logstore.InitIndex+3, g.raft.peers[1].applied.Index)
+		require.EqualValues(t, logstore.InitIndex+3, g.raft.peers.find(1).applied.Index)
 
 		data, err := rules.SnapshotData(&raft_serverpb.RegionLocalState{Region: threeRegion()}).Marshal()
 		require.NoError(t, err)
@@ -58,11 +58,11 @@ func TestCompactionBehindASnapshotOnItsWayKeepsTheCommit(t *testing.T) {
 			g.raft.Handle([]Mail{granted}, g.now)
 			writes = g.raft.Handle([]Mail{compacted}, g.now).Write
 		}
-		require.True(t, g.raft.peers[1].snap.installing)
+		require.True(t, g.raft.peers.find(1).snap.installing)
 		require.Len(t, writes, 1)
 		require.EqualValues(t, logstore.InitIndex+3, writes[0].State.HardState.Commit)
 		require.EqualValues(t, logstore.InitIndex+9, writes[0].State.LastIndex)
-		g.raft.resetLog(withRound(g.raft, g.raft.peers[1]),
+		g.raft.snapshots.resetLog(withRound(g.raft, g.raft.peers.find(1)),
 			&apply.Results{
 				Merge:   &apply.MergeChanged{Region: threeRegion()},
 				Applied: logstore.EntryID{Index: logstore.InitIndex + 5, Term: 7},
@@ -97,8 +97,8 @@ func TestCompactionBehindASnapshotTakesNoCommitBack(t *testing.T) {
 		rangeReserved{RegionID: 1, Granted: true},
 		StateSynced{RegionID: 1, PeerID: 11, CompactTo: logstore.InitIndex},
 	}, g.now).Write
-	require.True(t, g.raft.peers[1].snap.installing)
-	require.EqualValues(t, logstore.InitIndex, g.raft.peers[1].applied.Index)
+	require.True(t, g.raft.peers.find(1).snap.installing)
+	require.EqualValues(t, logstore.InitIndex, g.raft.peers.find(1).applied.Index)
 	require.Len(t, writes, 1)
 	require.EqualValues(t, logstore.InitIndex+1, writes[0].State.HardState.Commit)
 }

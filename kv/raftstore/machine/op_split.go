@@ -30,6 +30,18 @@ import (
 //          commit of a split until it is applied there is no lease (S14: a new region's leader may already
 //          write on another store).
 
+// splitter measures regions (op_size.go) and splits them. Its state is in peer.size and peer.split.
+type splitter struct {
+	*round
+	peers  *roster
+	writes *proposer
+	logs   *compactor
+
+	// counting is true while a region is counted in the background. lastCounted is its place in the roster.
+	counting    bool
+	lastCounted int
+}
+
 // splitRequest is a split that waits for its keys or its IDs.
 type splitRequest struct {
 	op          Split
@@ -38,8 +50,7 @@ type splitRequest struct {
 	done        func(error)
 }
 
-func (s *splitRequest) waits() bool     { return s.epoch != nil }
-func (s *splitRequest) busy(*peer) bool { return s.waits() }
+func (s *splitRequest) waits() bool { return s.epoch != nil }
 
 // splitPatience is the number of election timeouts after which a split without IDs is abandoned, and
 // halfPatience the number for a search for the middle.
@@ -48,32 +59,32 @@ const (
 	halfPatience  = 60
 )
 
-func (m *RaftMachine) split(p *peer, op Split, done func(error)) error {
+func (sp *splitter) split(p *peer, op Split, done func(error)) error {
 	if p.split.waits() {
 		return &region.ChangingError{RegionID: p.regionID, Change: entry.Split.String(), Index: p.applied.Index}
 	}
 	if len(op.IDs) > 0 {
-		return m.proposeSplit(p, op, done)
+		return sp.proposeSplit(p, op, done)
 	}
 	request := splitRequest{op: op, epoch: p.region.RegionEpoch, requestedAt: p.ticks, done: done}
 	if len(op.Keys) == 0 {
 		p.split = request
-		m.effects.Jobs = append(m.effects.Jobs, MeasureRegion{
+		sp.run(MeasureRegion{
 			RegionID: p.regionID, PeerID: p.id, Region: p.region,
-			Limits: m.cfg.Split, Half: true,
+			Limits: sp.cfg.Split, Half: true,
 		})
 		return nil
 	}
-	if _, err := m.divide(p.region, placeholders(p.region, op.Keys)); err != nil {
+	if _, err := sp.divide(p.region, placeholders(p.region, op.Keys)); err != nil {
 		return err
 	}
 	p.split = request
-	m.effects.Ask = append(m.effects.Ask, AskSplit{Region: p.region, Count: len(op.Keys)})
+	sp.effects.Ask = append(sp.effects.Ask, AskSplit{Region: p.region, Count: len(op.Keys)})
 	return nil
 }
 
 // halve continues a split in the middle when the middle is known.
-func (m *RaftMachine) halve(p *peer, mail Measured) {
+func (sp *splitter) halve(p *peer, mail Measured) {
 	s := p.split
 	if !s.waits() || len(s.op.Keys) > 0 {
 		return // the split was abandoned
@@ -87,10 +98,10 @@ func (m *RaftMachine) halve(p *peer, mail Measured) {
 	case len(mail.Keys) == 0:
 		err = errors.Errorf("region %d has too little data to be split in the middle", p.regionID)
 	default:
-		err = m.split(p, s.op, s.done)
+		err = sp.split(p, s.op, s.done)
 	}
 	if err != nil {
-		m.reply(s.done, err)
+		sp.reply(s.done, err)
 	}
 }
 
@@ -104,9 +115,9 @@ func placeholders(r *metapb.Region, keys [][]byte) []entry.SplitPart {
 }
 
 // divide is rules.Divide for a cluster that may have transactions.
-func (m *RaftMachine) divide(r *metapb.Region, parts []entry.SplitPart) ([]*metapb.Region, error) {
+func (sp *splitter) divide(r *metapb.Region, parts []entry.SplitPart) ([]*metapb.Region, error) {
 	for _, part := range parts {
-		if _, err := keys.DecodeKey(part.EndKey); err != nil && m.cluster.Data.HasTransactions() {
+		if _, err := keys.DecodeKey(part.EndKey); err != nil && sp.cluster.Data.HasTransactions() {
 			return nil, errors.Annotatef(err, "region %d cannot be split at this key, because all versions of a transaction's key must be in one region",
 				r.Id)
 		}
@@ -114,8 +125,8 @@ func (m *RaftMachine) divide(r *metapb.Region, parts []entry.SplitPart) ([]*meta
 	return rules.Divide(r, parts)
 }
 
-func (m *RaftMachine) handleSplitIDs(mail SplitIDs) {
-	p := m.peers[mail.RegionID]
+func (sp *splitter) handleSplitIDs(mail SplitIDs) {
+	p := sp.peers.find(mail.RegionID)
 	if p == nil || !p.split.waits() || len(p.split.op.Keys) == 0 || p.split.epoch.Version != mail.Version {
 		return // the split was abandoned
 	}
@@ -129,17 +140,17 @@ func (m *RaftMachine) handleSplitIDs(mail SplitIDs) {
 	case len(mail.IDs) == 0:
 		err = &region.ServerIsBusyError{Reason: "the scheduler has not allocated IDs for a split"}
 	default:
-		if err = m.admitAdmin(p, &AdminRequest{RegionID: p.regionID}); err == nil {
-			err = m.proposeSplit(p, s.op, s.done)
+		if err = admitAdmin(p, &AdminRequest{RegionID: p.regionID}); err == nil {
+			err = sp.proposeSplit(p, s.op, s.done)
 		}
 	}
 	if err != nil {
-		m.reply(s.done, err)
+		sp.reply(s.done, err)
 	}
-	m.markDirty(p)
+	sp.peers.markDirty(p)
 }
 
-func (m *RaftMachine) proposeSplit(p *peer, op Split, done func(error)) error {
+func (sp *splitter) proposeSplit(p *peer, op Split, done func(error)) error {
 	if len(op.IDs) != len(op.Keys) {
 		return errors.Errorf("region %d: a split needs one ID for each key, but has %d IDs for %d keys", p.regionID, len(op.IDs), len(op.Keys))
 	}
@@ -147,18 +158,15 @@ func (m *RaftMachine) proposeSplit(p *peer, op Split, done func(error)) error {
 	for i, k := range op.Keys {
 		parts = append(parts, entry.SplitPart{EndKey: k, RegionID: op.IDs[i].RegionID, PeerIDs: op.IDs[i].PeerIDs})
 	}
-	regions, err := m.divide(p.region, parts)
+	regions, err := sp.divide(p.region, parts)
 	if err != nil {
 		return err
 	}
-	cmd := entry.Part{
-		Kind: entry.Split, Epoch: entry.EpochOf(p.region.RegionEpoch),
-		Body: entry.EncodeSplit(parts),
-	}
+	cmd := p.part(entry.Split, entry.EncodeSplit(parts))
 	if err := p.node.Propose(entry.Encode(cmd)); err != nil {
 		return errors.Annotatef(err, "region %d: cannot split now", p.regionID)
 	}
-	m.awaitAdmin(p, entry.Split, func(err error) {
+	sp.writes.awaitAdmin(p, entry.Split, func(err error) {
 		if err == nil && op.Parts != nil {
 			op.Parts(regions)
 		}
@@ -167,54 +175,55 @@ func (m *RaftMachine) proposeSplit(p *peer, op Split, done func(error)) error {
 	return nil
 }
 
-// proceed abandons a waiting split if its keys or IDs do not arrive in time, or if this peer no longer leads.
-func (s *splitRequest) proceed(m *RaftMachine, p *peer) {
-	patience := uint64(splitPatience)
+// conclude abandons a waiting split if its keys or IDs do not arrive in time, or if this peer no longer
+// leads.
+func (sp *splitter) conclude(p *peer) {
+	s, patience := &p.split, uint64(splitPatience)
 	if len(s.op.Keys) == 0 {
 		patience = halfPatience
 	}
 	switch {
 	case !s.waits():
 	case !p.isLeader():
-		s.abandon(m, p, p.notLeader())
-	case p.ticks-s.requestedAt > patience*uint64(m.cfg.ElectionTicks):
-		s.abandon(m, p, &region.ServerIsBusyError{
+		s.abandon(sp.round, p.notLeader())
+	case p.ticks-s.requestedAt > patience*uint64(sp.cfg.ElectionTicks):
+		s.abandon(sp.round, &region.ServerIsBusyError{
 			Reason: "the split was abandoned: its keys or its IDs did not arrive in time",
 		})
 	}
 }
 
-func (s *splitRequest) abandon(m *RaftMachine, _ *peer, err error) {
+func (s *splitRequest) abandon(r *round, err error) {
 	if s.waits() {
-		m.reply(s.done, err)
+		r.reply(s.done, err)
 		*s = splitRequest{}
 	}
 }
 
 // afterSplit handles a split that is applied, whose entry has the given term.
-func (m *RaftMachine) afterSplit(p *peer, s *apply.SplitDone, term uint64) {
+func (sp *splitter) afterSplit(p *peer, s *apply.SplitDone, term uint64) {
 	n := len(s.Parts) - 1
 	p.region, p.siblings = s.Parts[n], s.Parts[:n]
-	m.dropBuilt(p) // it has the old range
+	p.dropBuilt(sp.round) // it has the old range
 	leads := p.isLeader() && !p.ending
-	m.effects.Mail = append(m.effects.Mail, Addressed{Store: true, Mail: regionSplit{
+	sp.tellStore(regionSplit{
 		Regions: append(s.Begun[:len(s.Begun):len(s.Begun)], p.region), Campaign: leads, Lead: leads && term == p.term(),
-	}})
+	})
 	if leads {
-		m.expectPeers(s.Begun)
+		sp.expectPeers(s.Begun)
 		p.leading.reportNow = true
-		m.effects.Ask = append(m.effects.Ask, ReportSplit{Regions: s.Parts})
+		sp.effects.Ask = append(sp.effects.Ask, ReportSplit{Regions: s.Parts})
 	}
 }
 
 // expectPeers publishes views of the new regions before their peers exist. A client that has just learned of
 // a new region then gets the error that the region is not initialized, and soon tries again. If the region
 // were unknown on this store, the client would ask the scheduler, which may know only the old region.
-func (m *RaftMachine) expectPeers(regions []*metapb.Region) {
+func (sp *splitter) expectPeers(regions []*metapb.Region) {
 	for _, r := range regions {
-		if m.peers[r.Id] == nil {
-			self := region.FindPeerOn(r, m.cfg.StoreID)
-			m.effects.Views = append(m.effects.Views, &RegionView{Region: r, PeerID: self.Id, Expected: true})
+		if sp.peers.find(r.Id) == nil {
+			self := region.FindPeerOn(r, sp.cfg.StoreID)
+			sp.effects.Views = append(sp.effects.Views, &RegionView{Region: r, PeerID: self.Id, Expected: true})
 		}
 	}
 }

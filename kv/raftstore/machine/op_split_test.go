@@ -140,7 +140,7 @@ func TestNoLeaseWhileASplitIsCommitted(t *testing.T) {
 			seen = seen || v.LeaseEnd == 0
 		}
 		for _, env := range round.Send {
-			require.True(t, seen || env.Message.Commit < g.raft.peers[1].admin.Index, "the view comes first")
+			require.True(t, seen || env.Message.Commit < g.raft.peers.find(1).admin.Index, "the view comes first")
 		}
 	}
 	require.Zero(t, g.views[1].LeaseEnd)
@@ -203,7 +203,7 @@ func TestFollowersHearOfASplitAtOnce(t *testing.T) {
 	g.lead()
 	g.slow = true
 	g.run(splitAt("m", ignore))
-	at, told := g.raft.peers[1].admin.Index, map[uint64]bool{}
+	at, told := g.raft.peers.find(1).admin.Index, map[uint64]bool{}
 	for len(g.sent) > 0 {
 		sent := g.sent
 		g.sent = nil
@@ -216,7 +216,7 @@ func TestFollowersHearOfASplitAtOnce(t *testing.T) {
 			}
 		}
 	}
-	require.Less(t, g.raft.peers[1].applied.Index, at)
+	require.Less(t, g.raft.peers.find(1).applied.Index, at)
 	require.Equal(t, map[uint64]bool{12: true, 13: true}, told)
 }
 
@@ -317,10 +317,10 @@ func TestSplitMeetsAPeerWithoutData(t *testing.T) {
 			10),
 	}}, g.now)
 	g.store.present[20] = 21
-	before := g.raft.peers[20].persist
+	before := g.raft.peers.find(20).persist
 	require.Positive(t, before.given, "its new term is on its way to the log")
 	follow(g)
-	p := g.raft.peers[20]
+	p := g.raft.peers.find(20)
 	require.True(t, p.initialized())
 	require.Equal(t, uint64(21), p.id)
 	require.Equal(t, uint64(10), p.term())
@@ -371,7 +371,7 @@ func TestSplitOfADeadChild(t *testing.T) {
 	g.run()
 	g.run(splitAt("m", ignore))
 	g.agree()
-	require.Nil(t, g.raft.peers[20])
+	require.Nil(t, g.raft.peers.find(20))
 	require.Nil(t, g.store.index.Get(20))
 	require.Equal(t, raft_serverpb.PeerState_Tombstone, g.state(20).State)
 	require.False(t, g.has("a"))
@@ -401,8 +401,8 @@ func TestSplitMeetsAYoungerPeer(t *testing.T) {
 	require.NotNil(t, g.store.index.Get(20), "until the data is gone")
 	g.slow = false
 	g.run()
-	require.Equal(t, uint64(31), g.raft.peers[20].id)
-	require.False(t, g.raft.peers[20].initialized())
+	require.Equal(t, uint64(31), g.raft.peers.find(20).id)
+	require.False(t, g.raft.peers.find(20).initialized())
 	require.Nil(t, g.store.index.Get(20))
 	require.Equal(t, uint64(31), g.store.present[20])
 	require.Equal(t, raft_serverpb.PeerState_Tombstone, g.state(20).State)
@@ -426,11 +426,11 @@ func TestAdoptionOfTheDying(t *testing.T) {
 		Id: 20, EndKey: []byte("m"), RegionEpoch: &metapb.RegionEpoch{Version: 2, ConfVer: 1},
 		Peers: []*metapb.Peer{{Id: 21, StoreId: 1}},
 	}
-	g.raft.peers[20].ending = true
+	g.raft.peers.find(20).ending = true
 	g.raft.Handle([]Mail{initSplitPeer{Region: child, PeerID: 21, Existing: true}}, g.now)
-	require.False(t, g.raft.peers[20].initialized())
+	require.False(t, g.raft.peers.find(20).initialized())
 	g.raft.Handle([]Mail{LogDestroyed{20, 21}, initSplitPeer{Region: child, PeerID: 21, Existing: true}}, g.now)
-	require.Nil(t, g.raft.peers[20])
+	require.Nil(t, g.raft.peers.find(20))
 	g.store.tombstones[20] = rules.Tombstone{PeerID: 21}
 	parent := threeRegion()
 	parent.StartKey = []byte("m")
@@ -483,7 +483,7 @@ func TestIdsAreAskedFor(t *testing.T) {
 	require.IsType(t, &region.ServerIsBusyError{}, results[1])
 	ids := SplitIDs{RegionID: 1, Version: 1, IDs: []SplitID{{20, []uint64{21, 22, 23}}}}
 	g.run(ids)
-	require.Nil(t, g.raft.peers[20], "too late")
+	require.Nil(t, g.raft.peers.find(20), "too late")
 	g.run(ask, SplitIDs{RegionID: 1, Version: 1})
 	require.Len(t, results, 3)
 	require.IsType(t, &region.ServerIsBusyError{}, results[2])
@@ -491,5 +491,5 @@ func TestIdsAreAskedFor(t *testing.T) {
 	g.agree()
 	require.Len(t, results, 4)
 	require.NoError(t, results[3])
-	require.NotNil(t, g.raft.peers[20])
+	require.NotNil(t, g.raft.peers.find(20))
 }

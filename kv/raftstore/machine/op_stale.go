@@ -1,7 +1,6 @@
 package machine
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/pingcap/kvproto/pkg/eraftpb"
@@ -38,7 +37,6 @@ const staleAfter = 10
 
 // contact is what a peer knows about its own membership and that of others.
 type contact struct {
-	passive
 	// leaderSeenAt is the tick of the last message from a leader, and lastQueryAt the tick of the last question.
 	leaderSeenAt, lastQueryAt uint64
 	// cover is a follower's part in a pair lease (pair_lease.go).
@@ -54,8 +52,6 @@ type contact struct {
 	// departed are the removed peers that this leader must still inform.
 	departed []*metapb.Peer
 }
-
-func (c *contact) busy(*peer) bool { return len(c.departed) > 0 }
 
 // noteLeader records a message from a leader for which this peer is a member.
 func (p *peer) noteLeader(msg *raft_serverpb.RaftMessage) {
@@ -79,16 +75,16 @@ func (p *peer) confVer() uint64 {
 }
 
 // requestStaleCheck runs at each tick, and asks other stores if the peer may be stale.
-func (m *RaftMachine) requestStaleCheck(p *peer) {
+func (ms *membership) requestStaleCheck(p *peer) {
 	c := &p.contact
 	if p.isLeader() {
 		c.leaderSeenAt = p.ticks
 		return
 	}
-	wait := uint64(staleAfter * m.cfg.ElectionTicks)
+	wait := uint64(staleAfter * ms.cfg.ElectionTicks)
 	if p.removed || c.maybeStale {
 		// The peer waits for the others to learn of its removal, or has reason to doubt its membership.
-		wait = uint64(m.cfg.ElectionTicks)
+		wait = uint64(ms.cfg.ElectionTicks)
 	}
 	if p.ticks-max(c.leaderSeenAt, c.lastQueryAt) < wait {
 		return
@@ -99,63 +95,62 @@ func (m *RaftMachine) requestStaleCheck(p *peer) {
 		peers = append(peers, c.newerMembers.Peers...)
 	}
 	if !p.initialized() { // it may know only the leader that created it, and that may be lost
-		peers = append(peers, m.knownStores()...)
+		peers = append(peers, ms.knownStores()...)
 	}
-	asked := map[uint64]bool{m.cfg.StoreID: true}
+	asked := map[uint64]bool{ms.cfg.StoreID: true}
 	for _, q := range peers {
 		if !asked[q.StoreId] {
 			asked[q.StoreId] = true
-			m.effects.Send = append(m.effects.Send, m.staleMessage(p, q, raft_serverpb.ExtraMessageType_MsgCheckStalePeer))
+			ms.send(ms.staleMessage(p, q, raft_serverpb.ExtraMessageType_MsgCheckStalePeer))
 		}
 	}
 }
 
 // requestFromLeader asks a hibernating peer's leader whether the peer is still a member. If it is, the leader
 // does not answer, and continues to hibernate.
-func (m *RaftMachine) requestFromLeader(p *peer) {
+func (ms *membership) requestFromLeader(p *peer) {
 	if lead := p.leader(); lead != nil {
-		m.effects.Send = append(m.effects.Send, m.staleMessage(p, lead, raft_serverpb.ExtraMessageType_MsgCheckStalePeer))
+		ms.send(ms.staleMessage(p, lead, raft_serverpb.ExtraMessageType_MsgCheckStalePeer))
 	}
 }
 
 // knownStores returns every store that is known to be alive, or that has a peer of a region on this store.
-func (m *RaftMachine) knownStores() (peers []*metapb.Peer) {
-	for _, id := range slices.Sorted(maps.Keys(m.alive)) {
+func (ms *membership) knownStores() (peers []*metapb.Peer) {
+	for _, id := range ms.stores.aliveStores() {
 		peers = append(peers, &metapb.Peer{StoreId: id})
 	}
-	for _, id := range m.order {
-		for _, q := range m.peers[id].region.Peers {
+	for _, p := range ms.peers.all() {
+		for _, q := range p.region.Peers {
 			peers = append(peers, &metapb.Peer{StoreId: q.StoreId})
 		}
 	}
 	return peers
 }
 
-func (m *RaftMachine) staleMessage(p *peer, to *metapb.Peer,
+func (ms *membership) staleMessage(p *peer, to *metapb.Peer,
 	kind raft_serverpb.ExtraMessageType,
 ) *raft_serverpb.RaftMessage {
-	return &raft_serverpb.RaftMessage{
-		RegionId: p.regionID, FromPeer: p.self(m.cfg.StoreID), ToPeer: to,
-		RegionEpoch: &metapb.RegionEpoch{Version: p.region.RegionEpoch.GetVersion(), ConfVer: p.confVer()},
-		ExtraMsg:    &raft_serverpb.ExtraMessage{Type: kind, CheckPeers: p.region.Peers},
-	}
+	msg := p.messageTo(ms.cfg.StoreID, to)
+	msg.RegionEpoch = &metapb.RegionEpoch{Version: p.region.RegionEpoch.GetVersion(), ConfVer: p.confVer()}
+	msg.ExtraMsg = &raft_serverpb.ExtraMessage{Type: kind, CheckPeers: p.region.Peers}
+	return msg
 }
 
 // handleStaleCheck handles a question of a peer that may be stale, or an answer with newer members. It
 // reports whether the message was one of these.
-func (m *RaftMachine) handleStaleCheck(p *peer, msg *raft_serverpb.RaftMessage) bool {
+func (ms *membership) handleStaleCheck(p *peer, msg *raft_serverpb.RaftMessage) bool {
 	if msg.ExtraMsg == nil || msg.IsTombstone || p.ending {
 		return false
 	}
 	switch msg.ExtraMsg.Type {
 	case raft_serverpb.ExtraMessageType_MsgCheckStalePeer:
-		m.sendStale(p, msg)
+		ms.sendStale(p, msg)
 	case raft_serverpb.ExtraMessageType_MsgCheckStalePeerResponse:
 		if msg.ToPeer.GetId() == p.id && p.isNewer(msg.RegionEpoch.GetConfVer()) {
 			p.contact.newerMembers = &metapb.Region{Id: p.regionID, RegionEpoch: msg.RegionEpoch, Peers: msg.ExtraMsg.CheckPeers}
 			p.contact.lastQueryAt, p.contact.maybeStale = 0, true // ask the newer members soon
 			if p.hibernation.asleep {
-				m.markDirty(p)
+				ms.peers.markDirty(p)
 			}
 		}
 		if n := p.contact.newerMembers; n != nil && p.initialized() &&
@@ -169,17 +164,16 @@ func (m *RaftMachine) handleStaleCheck(p *peer, msg *raft_serverpb.RaftMessage) 
 }
 
 // sendStale answers a peer that asks, or whose message shows that it does not know of its removal.
-func (m *RaftMachine) sendStale(p *peer, msg *raft_serverpb.RaftMessage) {
+func (ms *membership) sendStale(p *peer, msg *raft_serverpb.RaftMessage) {
 	known, theirs := p.region.RegionEpoch.GetConfVer(), msg.RegionEpoch.GetConfVer()
 	if !p.initialized() || known < theirs || region.FindPeer(p.region, msg.FromPeer.GetId()) != nil {
 		return
 	}
 	if p.isLeader() && p.node.ChangesKnown() {
-		m.effects.Send = append(m.effects.Send, m.tombstoneMessage(p, msg.FromPeer))
+		ms.send(ms.tombstoneMessage(p, msg.FromPeer))
 		return
 	}
-	m.effects.Send = append(m.effects.Send,
-		m.staleMessage(p, msg.FromPeer, raft_serverpb.ExtraMessageType_MsgCheckStalePeerResponse))
+	ms.send(ms.staleMessage(p, msg.FromPeer, raft_serverpb.ExtraMessageType_MsgCheckStalePeerResponse))
 }
 
 // isNewer reports whether members with this conf_ver are newer than those that the peer knows. For a peer
@@ -194,8 +188,8 @@ func (p *peer) isNewer(confVer uint64) bool {
 }
 
 // tombstoneMessage returns the message that informs a peer of its removal.
-func (m *RaftMachine) tombstoneMessage(p *peer, gone *metapb.Peer) *raft_serverpb.RaftMessage {
-	msg := m.staleMessage(p, gone, raft_serverpb.ExtraMessageType_MsgCheckStalePeerResponse)
+func (ms *membership) tombstoneMessage(p *peer, gone *metapb.Peer) *raft_serverpb.RaftMessage {
+	msg := ms.staleMessage(p, gone, raft_serverpb.ExtraMessageType_MsgCheckStalePeerResponse)
 	msg.IsTombstone = true
 	return msg
 }
@@ -203,11 +197,11 @@ func (m *RaftMachine) tombstoneMessage(p *peer, gone *metapb.Peer) *raft_serverp
 // handleTombstone destroys a peer if the sender knows a later conf_ver. An equal one is enough for a peer
 // that has applied its removal, and for one without data, which may have its latest epoch from the leader
 // that removed it.
-func (m *RaftMachine) handleTombstone(p *peer, msg *raft_serverpb.RaftMessage) {
+func (ms *membership) handleTombstone(p *peer, msg *raft_serverpb.RaftMessage) {
 	if theirs := msg.RegionEpoch.GetConfVer(); theirs > p.confVer() || theirs == p.confVer() &&
 		(p.removed || !p.initialized()) {
 		p.contact.lastMembers = &metapb.Region{RegionEpoch: msg.RegionEpoch, Peers: msg.ExtraMsg.GetCheckPeers()}
-		m.destroy(p)
+		ms.destroy(p)
 	}
 }
 
@@ -224,13 +218,13 @@ func (p *peer) noteDeparted(before, now *metapb.Region) {
 
 // sendTombstones informs the removed peers of their removal, once. A peer that does not receive the message
 // asks later.
-func (m *RaftMachine) sendTombstones(p *peer) {
+func (ms *membership) sendTombstones(p *peer) {
 	if len(p.contact.departed) == 0 || p.isLeader() && !p.node.ChangesKnown() {
 		return
 	}
 	for _, q := range p.contact.departed {
 		if p.isLeader() {
-			m.effects.Send = append(m.effects.Send, m.tombstoneMessage(p, q))
+			ms.send(ms.tombstoneMessage(p, q))
 		}
 	}
 	p.contact.departed = nil
@@ -253,9 +247,9 @@ func (m *StoreMachine) reportConflict(round *Effects, r *metapb.Region, but []ui
 }
 
 // handleRangeConflict makes a peer ask other stores if it has heard from no leader for an election timeout.
-func (m *RaftMachine) handleRangeConflict(mail rangeConflict) {
-	if p := m.peers[mail.RegionID]; p != nil && !p.ending && !p.isLeader() {
+func (ms *membership) handleRangeConflict(mail rangeConflict) {
+	if p := ms.peers.find(mail.RegionID); p != nil && !p.ending && !p.isLeader() {
 		p.contact.maybeStale = true
-		m.markDirty(p)
+		ms.peers.markDirty(p)
 	}
 }

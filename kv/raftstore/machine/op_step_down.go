@@ -84,21 +84,16 @@ func (n *liveness) advise(round *Effects, contact, now Instant) {
 
 // stepDownIfCutOff transfers all leaderships to stores that reach a scheduler. It runs at each tick, because
 // a transfer may fail.
-func (m *RaftMachine) stepDownIfCutOff() {
-	if len(m.advice.connected) == 0 {
+func (ho *handover) stepDownIfCutOff() {
+	stores := ho.stores.betterConnected()
+	if len(stores) == 0 {
 		return
 	}
-	connected := func(q *metapb.Peer) bool { return mayLead(q) && slices.Contains(m.advice.connected, q.StoreId) }
-	for _, id := range m.order {
-		p := m.peers[id]
+	connected := func(q *metapb.Peer) bool { return mayLead(q) && slices.Contains(stores, q.StoreId) }
+	for _, p := range ho.peers.all() {
 		if p.isLeader() && !p.ending && !p.merge.yielded && slices.ContainsFunc(p.region.Peers, connected) {
-			m.markDirty(p)
-			m.handOver(p, connected)
+			ho.peers.markDirty(p)
+			ho.handOver(p, connected)
 		}
 	}
-}
-
-// hasBacklog reports whether a peer's store has a backlog of snapshots.
-func (m *RaftMachine) hasBacklog(q *metapb.Peer) bool {
-	return slices.Contains(m.advice.backlogged, q.GetStoreId())
 }

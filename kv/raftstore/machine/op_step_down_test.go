@@ -9,29 +9,29 @@ import (
 	"github.com/shoal-kv/shoal/raft"
 )
 
-// neighbours is store 1, which leads region 1, and the StoreMachine of store 3.
-type neighbours struct {
+// threeStores is store 1, which leads region 1, and the StoreMachine of store 3.
+type threeStores struct {
 	*rig
 	third *StoreMachine
 }
 
-func newNeighbours(t *testing.T) neighbours {
+func newThreeStores(t *testing.T) threeStores {
 	g := newRig(t, threeRegion())
 	g.lead()
-	g.raft.peers[1].node.Raft.Prs[12].Committed = g.raft.peers[1].applied.Index
-	g.raft.peers[1].node.Raft.Prs[13].Committed = g.raft.peers[1].applied.Index
+	g.raft.peers.find(1).node.Raft.Prs[12].Committed = g.raft.peers.find(1).applied.Index
+	g.raft.peers.find(1).node.Raft.Prs[13].Committed = g.raft.peers.find(1).applied.Index
 	g.store.WatchStores(testConfig(1))
 	third, err := NewStoreMachine(3, StoreState{Regions: []Restored{{Region: threeRegion(), PeerID: 13}}})
 	require.NoError(t, err)
 	cfg := testConfig(3)
 	cfg.HibernateTicks = 10
 	third.WatchStores(cfg)
-	return neighbours{g, third}
+	return threeStores{g, third}
 }
 
 // second runs the ticks of one second. own and other are the seconds of both stores' last contacts. It
 // returns the peer to which the leader begins a transfer, if any.
-func (n neighbours) second(now, own, other int) uint64 {
+func (n threeStores) second(now, own, other int) uint64 {
 	const second = Instant(time.Second)
 	for i := range Instant(10) {
 		at := Instant(now)*second + i*second/10
@@ -43,7 +43,7 @@ func (n neighbours) second(now, own, other int) uint64 {
 			n.run(a.Mail)
 		}
 		n.tick()
-		if to := n.raft.peers[1].node.Raft.LeadTransferee(); to != raft.None {
+		if to := n.raft.peers.find(1).node.Raft.LeadTransferee(); to != raft.None {
 			return to
 		}
 	}
@@ -72,7 +72,7 @@ func TestOnlyAStoreThatAloneIsCutOffFromTheSchedulersStepsDown(t *testing.T) {
 		"the other has an early build": {cut(20, 100), func(int) int { return 0 }, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n, movedAt := newNeighbours(t), 0
+			n, movedAt := newThreeStores(t), 0
 			for now := 10; now < 100 && movedAt == 0; now++ {
 				if to := n.second(now, c.own(now), c.other(now)); to != raft.None {
 					require.EqualValues(t, 13, to)
@@ -85,11 +85,11 @@ func TestOnlyAStoreThatAloneIsCutOffFromTheSchedulersStepsDown(t *testing.T) {
 }
 
 func TestLeadersAvoidAStoreThatInstallsSnapshots(t *testing.T) {
-	backlogged := func() neighbours {
-		n := newNeighbours(t)
+	backlogged := func() threeStores {
+		n := newThreeStores(t)
 		n.third.reserved[9] = threeRegion()
 		n.second(1, 1, 1)
-		require.Empty(t, n.raft.advice.backlogged, "one quick snapshot is no backlog")
+		require.Empty(t, n.raft.stores.advice.backlogged, "one quick snapshot is no backlog")
 		n.second(2, 2, 2)
 		return n
 	}
@@ -106,7 +106,7 @@ func TestLeadersAvoidAStoreThatInstallsSnapshots(t *testing.T) {
 
 	for stall, successor := range map[raft.Stall]uint64{raft.StallNone: 12, raft.StallApply: 13} {
 		n = backlogged()
-		r := n.raft.peers[1].node.Raft
+		r := n.raft.peers.find(1).node.Raft
 		r.Prs[12].Stall = stall
 		r.Prs[12].Match--
 		n.run(Leave{})

@@ -23,23 +23,62 @@ import (
 // while they are sent.
 const maxTransferLag = 1024
 
-func (m *RaftMachine) transferLeader(p *peer, to *metapb.Peer, done func(error)) error {
+// handover gives leaderships to other stores: on request, before the store stops (op_leave.go), and when it
+// is cut off from the schedulers (op_step_down.go).
+type handover struct {
+	*round
+	stores *neighbours
+	peers  *roster
+
+	// leaving is true if the store is about to stop. leaveCallers wait until other stores lead its regions.
+	leaving      bool
+	leaveCallers []func(error)
+}
+
+func (ho *handover) transferLeader(p *peer, to *metapb.Peer, done func(error)) error {
 	if to.GetId() != p.id {
-		if err := m.checkTransferee(p, to.GetId()); err != nil {
+		if err := ho.checkTransferee(p, to.GetId()); err != nil {
 			return err
 		}
 		// This is no part of checkTransferee, because a slow successor is better than none for a leader that
 		// must leave.
-		if m.hasBacklog(region.FindPeer(p.region, to.Id)) {
+		if ho.stores.hasBacklog(region.FindPeer(p.region, to.Id)) {
 			return errors.Errorf("region %d: peer %d cannot lead yet: its store is installing snapshots", p.regionID, to.Id)
 		}
 		p.node.TransferLeader(to.Id)
 	}
-	m.reply(done, nil)
+	ho.reply(done, nil)
 	return nil
 }
 
-func (m *RaftMachine) checkTransferee(p *peer, id uint64) error {
+// handOver transfers the leadership to the follower with the longest log, among those that may lead and that
+// have answered recently. Otherwise it could choose a failed one again and again. Among equals the choice
+// changes with the term, because some may be damaged too. may, if not nil, reports whether a follower may be
+// chosen.
+func (ho *handover) handOver(p *peer, may func(*metapb.Peer) bool) {
+	if p.node.Raft.LeadTransferee() != raft.None {
+		return
+	}
+	progress := p.node.GetProgress()
+	better := func(a, b *metapb.Peer) bool {
+		if ho.stores.hasBacklog(a) != ho.stores.hasBacklog(b) {
+			return ho.stores.hasBacklog(b)
+		}
+		return progress[a.Id].Match > progress[b.Id].Match
+	}
+	var best *metapb.Peer
+	for i := range p.region.Peers {
+		q := p.region.Peers[(uint64(i)+p.term())%uint64(len(p.region.Peers))]
+		if q.Id != p.id && ho.checkTransferee(p, q.Id) == nil && (may == nil || may(q)) && (best == nil || better(q, best)) {
+			best = q
+		}
+	}
+	if best != nil {
+		p.node.TransferLeader(best.Id)
+	}
+}
+
+func (ho *handover) checkTransferee(p *peer, id uint64) error {
 	q := region.FindPeer(p.region, id)
 	pr, known := p.node.GetProgress()[id]
 	under := p.node.Raft.LeadTransferee()
@@ -51,7 +90,7 @@ func (m *RaftMachine) checkTransferee(p *peer, id uint64) error {
 		return errors.Errorf("region %d: peer %d is a %s and cannot lead", p.regionID, id, roleName(q.Role))
 	case under != raft.None && under != id:
 		return errors.Errorf("region %d is already transferring its leadership to peer %d", p.regionID, under)
-	case !m.answers(p, q): // in a region with few writes, the log of a peer that is down looks complete
+	case !p.answers(ho.round, q): // in a region with few writes, the log of a peer that is down looks complete
 		return errors.Errorf("region %d: peer %d has not answered for an election timeout and cannot lead", p.regionID, id)
 	case p.node.Raft.PendingConfIndex > p.applied.Index:
 		return &region.ChangingError{RegionID: p.regionID, Change: "change of peers", Index: p.node.Raft.PendingConfIndex}

@@ -35,7 +35,7 @@ func TestTransfereeMustBeReady(t *testing.T) {
 		t.Run(c.why, func(t *testing.T) {
 			g := newRig(t, threeRegion())
 			g.lead()
-			p := g.raft.peers[1]
+			p := g.raft.peers.find(1)
 			pr := p.node.Raft.Prs[12]
 			pr.Committed = p.applied.Index
 			c.spoil(p, pr)
@@ -62,7 +62,7 @@ func TestTransfereeMustBeReady(t *testing.T) {
 func TestTransferEndsInTime(t *testing.T) {
 	g := newRig(t, threeRegion())
 	g.lead()
-	p := g.raft.peers[1]
+	p := g.raft.peers.find(1)
 	p.node.Raft.Prs[12].Committed = p.applied.Index
 	g.run(Admin{&AdminRequest{RegionID: 1, Op: TransferLeader{To: &metapb.Peer{Id: 12, StoreId: 2}}}})
 	var early error

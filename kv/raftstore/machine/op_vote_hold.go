@@ -1,5 +1,7 @@
 package machine
 
+import "github.com/pingcap/kvproto/pkg/raft_serverpb"
+
 // A vote hold is the time for which a peer votes for no other candidate than its leader. The leader's lease
 // depends on it (R11; package raft measures it). A peer must keep the hold that it has reported to its
 // leader, even after a restart with other settings.
@@ -30,14 +32,22 @@ func (c *Config) FullHold() Instant { return Instant(c.ElectionTicks-1) * c.Tick
 // heldBefore returns the time until which a new raft node must not vote. Its predecessor, in an earlier start
 // of the store or before the peer was loaded again, may have promised its vote to a leader whose lease still
 // depends on it. The new node does not know that leader, so it waits for the longest possible hold.
-func (m *RaftMachine) heldBefore() Instant {
-	return max(m.cfg.HeldUntil, m.now+m.cfg.VoteHold())
+func (r *round) heldBefore() Instant {
+	return max(r.cfg.HeldUntil, r.now+r.cfg.VoteHold())
+}
+
+// heldAfter is heldBefore for a peer whose predecessor has left this state, which is nil if there was none.
+func (r *round) heldAfter(state *raft_serverpb.RaftLocalState) Instant {
+	if state == nil {
+		return r.cfg.HeldUntil
+	}
+	return r.heldBefore()
 }
 
 // replaceStoredHold replaces the stored hold once no leader relies on the former ones.
-func (m *RaftMachine) replaceStoredHold() {
-	if m.cfg.FormerHold > m.cfg.VoteHold() && m.now >= m.cfg.HeldUntil {
-		m.cfg.FormerHold = 0
-		m.effects.Jobs = append(m.effects.Jobs, NoteVoteHold{m.cfg.VoteHold()})
+func (r *round) replaceStoredHold() {
+	if r.cfg.FormerHold > r.cfg.VoteHold() && r.now >= r.cfg.HeldUntil {
+		r.cfg.FormerHold = 0
+		r.run(NoteVoteHold{r.cfg.VoteHold()})
 	}
 }

@@ -51,7 +51,7 @@ func TestGivenUpWritesAreNotProposed(t *testing.T) {
 	for _, r := range round.Reply {
 		require.ErrorIs(t, r.Err, context.Canceled)
 	}
-	require.Zero(t, m.peers[1].proposals.bytes)
+	require.Zero(t, m.peers.find(1).proposals.bytes)
 }
 
 // If an entry is in progress for longer than a write may wait, the next writes wait in the queue, where they

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"fmt"
 	"reflect"
 	"testing"
 
@@ -10,33 +11,21 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/regionsize"
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
-// Each field of a peer is in the list of operations, or nothing waits for it.
-func TestEveryOperationIsInTheList(t *testing.T) {
-	nothingWaitsFor := []string{
-		"regionID", "id", "node", "log", "region", "siblings", "applied", "unapplied", "persist", "members", "tickCount",
-		"view", "published", "hibernation", "memory", "check", "succession", "mustLeave", "dirty", "removed", "ending",
-		"observer", "ticks", "slow",
-	}
-	listed := make(map[reflect.Type]bool)
-	for _, op := range new(peer).operations() {
-		listed[reflect.TypeOf(op).Elem()] = true
-	}
-	var others []string
-	for _, f := range reflect.VisibleFields(reflect.TypeFor[peer]()) {
-		if !listed[f.Type] {
-			others = append(others, f.Name)
-		}
-	}
-	require.ElementsMatch(t, nothingWaitsFor, others, "a new operation must be in peer.operations")
-}
-
-// S21: a peer does not hibernate while one of its operations has work.
+// S21: a peer does not hibernate while one of its operations has work. Each field of a peer has a case here,
+// or nothing waits for it.
 func TestPeersWithWorkAreNotIdle(t *testing.T) {
 	_, p := single(t)
 	require.True(t, p.isIdle())
+	covered := []string{
+		"regionID", "id", "node", "log", "region", "siblings", "unapplied", "persist", "members", "tickCount", "view",
+		"published", "hibernation", "memory", "check", "confirm", "succession", "mustLeave", "dirty", "removed",
+		"ending", "observer",
+	}
+	fields := reflect.TypeFor[peer]()
 	for name, begin := range map[string]func(){
 		"a waiting write":             func() { p.proposals.queue = []*Proposal{{}} },
 		"a proposed entry":            func() { p.proposals.pending = []pendingEntry{{}} },
@@ -44,8 +33,8 @@ func TestPeersWithWorkAreNotIdle(t *testing.T) {
 		"a read without an index":     func() { p.reads.batches = []*readBatch{{}} },
 		"a change of the region":      func() { p.admin.Index = 9 },
 		"a split":                     func() { p.split.epoch = p.region.RegionEpoch },
-		"a measurement":               func() { p.size.measuring = true },
-		"split keys":                  func() { p.size.keys = [][]byte{{1}} },
+		"a measurement":               func() { p.size.BeginUrgent(&SplitLimits{}) },
+		"split keys":                  func() { p.size.Record(regionsize.Measurement{SplitKeys: [][]byte{{1}}}) },
 		"a snapshot that is built":    func() { p.snap.building = true },
 		"a received snapshot":         func() { p.snap.offered = &raft_serverpb.RaftMessage{} },
 		"a reserved range":            func() { p.snap.reserved = true },
@@ -67,7 +56,15 @@ func TestPeersWithWorkAreNotIdle(t *testing.T) {
 		idle := *p
 		begin()
 		require.False(t, p.isIdle(), name)
+		for i := range fields.NumField() {
+			if fmt.Sprint(reflect.ValueOf(*p).Field(i)) != fmt.Sprint(reflect.ValueOf(idle).Field(i)) {
+				covered = append(covered, fields.Field(i).Name)
+			}
+		}
 		*p = idle
+	}
+	for field := range fields.Fields() {
+		require.Contains(t, covered, field.Name, "a new operation must be in peer.isBusy, and have a case here")
 	}
 }
 

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/pairlease"
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 	"github.com/shoal-kv/shoal/raft"
 )
 
@@ -26,16 +27,50 @@ func (c *Config) pairLeases() pairlease.Config {
 	}
 }
 
-// tickPairLeases renews the pair leases. It reports whether one has changed, so that no peer may skip the
-// tick.
-func (m *RaftMachine) tickPairLeases() (changed bool) {
-	due, leasesChanged := m.leases.Tick(m.now, m.ticks)
+// pairLeases are the leases that this worker has from other stores, and the holds that it has granted to
+// them.
+type pairLeases struct {
+	*round
+
+	requester *pairlease.Requester
+	grantor   *pairlease.Grantor
+}
+
+// tick passes the stores whose leases are due to renew. It reports whether a lease or a hold has changed, so
+// that no peer may skip the tick.
+func (pl *pairLeases) tick(renew func(storeID uint64)) (changed bool) {
+	due, leasesChanged := pl.requester.Tick(pl.now, pl.ticks)
 	for _, storeID := range due {
-		m.bundleFor(storeID)
+		renew(storeID)
 	}
-	holdsChanged := m.holds.Tick(m.now, m.ticks)
+	holdsChanged := pl.grantor.Tick(pl.now, pl.ticks)
 	return leasesChanged || holdsChanged
 }
+
+// request returns the request for a bundle to a store. used is true if the bundle has heartbeats.
+func (pl *pairLeases) request(storeID uint64, used bool) storemsg.LeaseRequest {
+	if !pl.cfg.hasPairLeases() {
+		return storemsg.LeaseRequest{}
+	}
+	return pl.requester.Request(storeID, used, pl.now, pl.ticks)
+}
+
+// grant answers the request in a bundle. The hold is nil if nothing is granted.
+func (pl *pairLeases) grant(to pairlease.Party, req storemsg.LeaseRequest) (*pairlease.Hold, storemsg.LeaseGrant) {
+	if req.Session == 0 || !pl.cfg.hasPairLeases() {
+		return nil, storemsg.LeaseGrant{}
+	}
+	pl.effects.Grants++
+	return pl.grantor.Grant(to, req, pl.now, pl.ticks)
+}
+
+// accept returns the lease that covers the responses of a bundle, or nil.
+func (pl *pairLeases) accept(from pairlease.Party, grant storemsg.LeaseGrant) *pairlease.Lease {
+	return pl.requester.Accept(from, grant, pl.cfg.LeaseDuration)
+}
+
+// endHolds ends all holds, because a peer has lost its cover.
+func (pl *pairLeases) endHolds() { pl.grantor.EndAll() }
 
 // extendLease records that a pair lease covers the sender of a response.
 func (p *peer) extendLease(h raft.HeartbeatResponse, lease *pairlease.Lease) {
@@ -48,10 +83,10 @@ func (p *peer) extendLease(h raft.HeartbeatResponse, lease *pairlease.Lease) {
 }
 
 // followerSilence returns the ticks since a leader has heard from a follower, or a pair lease has covered it.
-func (m *RaftMachine) followerSilence(p *peer, id uint64) uint64 {
+func (p *peer) followerSilence(r *round, id uint64) uint64 {
 	silent := p.members.silence(id, p.leading.leadsSince, p.ticks)
 	if until := p.leading.extension.HeldUntil(id); until > 0 {
-		return min(silent, uint64(max(m.now-until, 0)/m.cfg.TickInterval))
+		return min(silent, uint64(max(r.now-until, 0)/r.cfg.TickInterval))
 	}
 	return silent
 }
@@ -59,26 +94,26 @@ func (m *RaftMachine) followerSilence(p *peer, id uint64) uint64 {
 // showExtension adds a peer's extension to its next view, unless the lease is suspended. In that case it
 // deletes the extension, which must not count again after the suspension: it may count a voter that does not
 // know of a cancelled transfer, or that is no longer a member.
-func (m *RaftMachine) showExtension(p *peer, next *RegionView) {
+func (pl *pairLeases) showExtension(p *peer, next *RegionView) {
 	if next.LeaseEnd == 0 && p.leading.extension != nil {
 		p.leading.extension, p.slow.toSkip = nil, 0
 	}
 	next.extension = p.leading.extension
 	if p.view.IsLeader && next.Leader == nil && next.Successor == nil {
-		m.leases.Release()
+		pl.requester.Release()
 	}
 }
 
 // releaseFormerFollowers runs when a peer's role or leader changes. If a former leader campaigns again, its
 // successor may have failed before some followers have heard of it. A campaign for a transfer shows no
 // failure.
-func (m *RaftMachine) releaseFormerFollowers(p *peer, role raft.StateType) {
+func (pl *pairLeases) releaseFormerFollowers(p *peer, role raft.StateType) {
 	if p.view.IsLeader {
-		p.leading.former = m.leases.FollowersAt(m.now)
+		p.leading.former = pl.requester.FollowersAt(pl.now)
 	}
 	campaigns := role == raft.StatePreCandidate || role == raft.StateCandidate
-	if campaigns && !p.electing() && m.leases.Binds(p.leading.former, m.now) {
-		m.leases.Release()
+	if campaigns && !p.electing() && pl.requester.Binds(p.leading.former, pl.now) {
+		pl.requester.Release()
 	}
 }
 
@@ -88,8 +123,8 @@ func (m *RaftMachine) releaseFormerFollowers(p *peer, role raft.StateType) {
 // A later term alone does not release the vote, because a campaign may fail. A later leader does: a majority
 // has voted for it, so the former leader's lease is over. The peer's own vote in a later term releases it
 // too: only a transfer permits that vote, and the transfer has deleted the leader's extension.
-func (m *RaftMachine) setTime(p *peer) {
-	p.node.SetTime(uint64(m.now))
+func (p *peer) setTime(now Instant) {
+	p.node.SetTime(uint64(now))
 	switch c := &p.contact.cover; {
 	case c.Term() == 0:
 	case p.term() > c.Term() && (p.node.Raft.Lead != raft.None || p.node.Raft.Vote != raft.None):
@@ -106,10 +141,10 @@ func (p *peer) followsByPair() bool {
 }
 
 // leaderSilence returns the ticks since a follower has heard from its leader, or of it through a pair lease.
-func (m *RaftMachine) leaderSilence(p *peer) uint64 {
+func (p *peer) leaderSilence(storeTicks uint64) uint64 {
 	silent := p.ticks - p.contact.leaderSeenAt
 	if p.followsByPair() {
-		return min(silent, m.ticks-p.contact.cover.RenewedAt())
+		return min(silent, storeTicks-p.contact.cover.RenewedAt())
 	}
 	return silent
 }

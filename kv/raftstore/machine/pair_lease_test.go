@@ -44,7 +44,7 @@ func newPair(t *testing.T) pair {
 // followerAfterHeartbeat returns a follower of region 1 that has just received a heartbeat.
 func (stores trio) followerAfterHeartbeat() *rig {
 	leader := stores.leaderOf(1)
-	node := leader.raft.peers[1].node
+	node := leader.raft.peers.find(1).node
 	for round := node.HeartbeatRound(); node.HeartbeatRound() == round; {
 		stores.ticks(1)
 	}
@@ -56,7 +56,7 @@ func (s pair) wait(d Instant) { s.leader.now, s.follower.now = s.leader.now+d, s
 
 // request returns a bundle with only a request.
 func (s pair) request() *raft_serverpb.RaftMessage {
-	s.leader.raft.bundleFor(s.follower.raft.cfg.StoreID)
+	s.leader.raft.bundles.bundleFor(s.follower.raft.cfg.StoreID)
 	return s.leader.raft.Handle(nil, s.leader.now).Send[0]
 }
 
@@ -76,7 +76,7 @@ func (s pair) hasLease() bool { return s.leader.views[1].HasLease(s.leader.now) 
 
 // laterTerm returns a message of the next term for a store's peer of region 1.
 func laterTerm(g *rig, kind eraftpb.MessageType) Step {
-	p := g.raft.peers[1]
+	p := g.raft.peers.find(1)
 	from := p.region.Peers[g.raft.cfg.StoreID%3]
 	m := message(1, from.Id, p.id, kind, p.confVer())
 	m.FromPeer = from
@@ -86,7 +86,7 @@ func laterTerm(g *rig, kind eraftpb.MessageType) Step {
 
 // wouldVote reports whether the clock lets the follower vote. Its ticks prove nothing, and are advanced.
 func (s pair) wouldVote() bool {
-	s.follower.raft.peers[1].node.AdvanceClock(100)
+	s.follower.raft.peers.find(1).node.AdvanceClock(100)
 	return s.follower.grantsPreVote()
 }
 
@@ -133,16 +133,16 @@ func TestAPairLeaseEndsBeforeItsHold(t *testing.T) {
 func TestANewGenerationCoversNoRegion(t *testing.T) {
 	for name, event := range map[string]func(*pair){
 		"the hold expires":          func(s *pair) { s.wait(900) },
-		"another leader steps down": func(s *pair) { s.leader.raft.leases.Release() },
+		"another leader steps down": func(s *pair) { s.leader.raft.leases.requester.Release() },
 		"the follower's store restarts": func(s *pair) {
 			old := s.follower
 			cfg := old.raft.cfg
 			cfg.Seed++
-			s.follower = newRigOf(t, cfg, old.raft.peers[1].region)
+			s.follower = newRigOf(t, cfg, old.raft.peers.find(1).region)
 			s.follower.now = old.now
 		},
 		"the follower is reloaded": func(s *pair) {
-			p := s.follower.raft.peers[1]
+			p := s.follower.raft.peers.find(1)
 			p.snap.failed = true
 			s.follower.run(Reloaded{RegionID: 1, PeerID: p.id})
 		},
@@ -190,14 +190,14 @@ func TestAVoteForATransfereeEndsTheCover(t *testing.T) {
 // A follower that has not learned of the cancellation would still obey the transfer.
 func TestATransferDeletesTheExtension(t *testing.T) {
 	s := newPair(t)
-	p := s.leader.raft.peers[1]
+	p := s.leader.raft.peers.find(1)
 	s.leader.sent, p.slow.toSkip = nil, 0
 	p.node.AdvanceHeartbeat(2)
 	s.leader.run(Tick{})
 	toFollower := func(m *raft_serverpb.RaftMessage) bool { return m.ToPeer.StoreId == s.follower.raft.cfg.StoreID }
 	late := s.answer(s.leader.sent[slices.IndexFunc(s.leader.sent, toFollower)])
 
-	for _, to := range []uint64{s.follower.raft.peers[1].id, p.id} { // the second transfer cancels the first
+	for _, to := range []uint64{s.follower.raft.peers.find(1).id, p.id} { // the second transfer cancels the first
 		p.node.TransferLeader(to)
 		s.leader.run(Resend{})
 		require.False(t, s.hasLease())
@@ -224,7 +224,7 @@ func TestALeaderThatStepsDownReleasesItsFollowers(t *testing.T) {
 func TestALeaderWhoseSuccessorFailsReleasesItsFollowers(t *testing.T) {
 	for _, last := range []eraftpb.MessageType{eraftpb.MessageType_MsgRequestVote, eraftpb.MessageType_MsgHeartbeat} {
 		s := newPair(t)
-		m, p := s.leader.raft, s.leader.raft.peers[1]
+		m, p := s.leader.raft, s.leader.raft.peers.find(1)
 		successor := p.region.Peers[(m.cfg.StoreID+1)%3]
 		p.node.TransferLeader(successor.Id)
 		later := laterTerm(s.leader, last)
@@ -234,7 +234,7 @@ func TestALeaderWhoseSuccessorFailsReleasesItsFollowers(t *testing.T) {
 		}
 		s.leader.run(later)
 		require.False(t, p.isLeader(), last)
-		require.True(t, m.leases.Binds(p.leading.former, s.leader.now), last)
+		require.True(t, m.leases.requester.Binds(p.leading.former, s.leader.now), last)
 		for range 2 * m.cfg.ElectionTicks {
 			s.leader.run(Tick{})
 			s.renewFor(100)

@@ -40,13 +40,13 @@ func (p *peer) skipTick() {
 }
 
 // countSkipped precedes a peer's tick. It adds the skipped ticks to the raft node's timers.
-func (m *RaftMachine) countSkipped(p *peer) {
+func (p *peer) countSkipped(storeTicks uint64) {
 	if skipped := p.slow.skipped; skipped > 0 {
 		p.node.AdvanceHeartbeat(int(skipped))
 		p.node.AdvanceClock(min(uint64(skipped), p.ticks-p.contact.leaderSeenAt))
 	}
 	if p.followsByPair() {
-		p.node.ReportLeaderAlive(m.ticks - 1 - p.contact.cover.RenewedAt())
+		p.node.ReportLeaderAlive(storeTicks - 1 - p.contact.cover.RenewedAt())
 	}
 }
 
@@ -64,11 +64,11 @@ func (p *peer) every(interval int) bool {
 // ticksToSkip is called after a peer's tick, and returns how many of the following ticks the peer may skip. A
 // peer is dirty if the tick has found work for it. A leader begins to skip only after a heartbeat, which
 // announces its last commit. The region's ID spreads the peers over the ticks.
-func (m *RaftMachine) ticksToSkip(p *peer, sentHeartbeat bool) uint32 {
-	interval := uint64(m.cfg.ElectionTicks)
-	ticks := interval - (m.ticks+p.regionID)%interval
-	next := m.now + Instant(ticks)*m.cfg.TickInterval
-	if !p.dirty && (m.followsByPairUntil(p, next) || sentHeartbeat && m.mayDelayHeartbeat(p, next)) {
+func (pl *pairLeases) ticksToSkip(p *peer, sentHeartbeat bool) uint32 {
+	interval := uint64(pl.cfg.ElectionTicks)
+	ticks := interval - (pl.ticks+p.regionID)%interval
+	next := pl.now + Instant(ticks)*pl.cfg.TickInterval
+	if !p.dirty && (pl.followsByPairUntil(p, next) || sentHeartbeat && pl.mayDelayHeartbeat(p, next)) {
 		return uint32(ticks - 1)
 	}
 	return 0
@@ -77,18 +77,18 @@ func (m *RaftMachine) ticksToSkip(p *peer, sentHeartbeat bool) uint32 {
 // followsByPairUntil reports whether the pair lease requests arrive, and can stand in for a follower's
 // heartbeats until a time. A follower must not skip beyond that: all skipped ticks would count as silence at
 // once, and it could campaign before it has sent a wake-up to a leader that only hibernates.
-func (m *RaftMachine) followsByPairUntil(p *peer, next Instant) bool {
-	return p.followsByPair() && m.holds.Renews(p.contact.cover, m.ticks, next)
+func (pl *pairLeases) followsByPairUntil(p *peer, next Instant) bool {
+	return p.followsByPair() && pl.grantor.Renews(p.contact.cover, pl.ticks, next)
 }
 
 // mayDelayHeartbeat reports whether neither a leader's lease nor any follower needs a heartbeat before a
 // time.
-func (m *RaftMachine) mayDelayHeartbeat(p *peer, next Instant) bool {
-	if !p.leading.extension.Covers(m.now) || p.node.Raft.LeadTransferee() != raft.None {
+func (pl *pairLeases) mayDelayHeartbeat(p *peer, next Instant) bool {
+	if !p.leading.extension.Covers(pl.now) || p.node.Raft.LeadTransferee() != raft.None {
 		return false
 	}
 	for _, q := range p.region.Peers {
-		if q.Id != p.id && m.needsHeartbeat(p, q, next) {
+		if q.Id != p.id && pl.needsHeartbeat(p, q, next) {
 			return false
 		}
 	}
@@ -98,10 +98,10 @@ func (m *RaftMachine) mayDelayHeartbeat(p *peer, next Instant) bool {
 // needsHeartbeat is true for a follower that could campaign before a time, or whose log the leader must
 // probe. A follower on a store that is down needs none: when the store returns, its first grant ends the
 // skipping.
-func (m *RaftMachine) needsHeartbeat(p *peer, q *metapb.Peer, next Instant) bool {
-	if !m.leases.HasLeaseFrom(q.StoreId) {
-		return m.followerSilence(p, q.Id) <= m.cfg.coverTicks()
+func (pl *pairLeases) needsHeartbeat(p *peer, q *metapb.Peer, next Instant) bool {
+	if !pl.requester.HasLeaseFrom(q.StoreId) {
+		return p.followerSilence(pl.round, q.Id) <= pl.cfg.coverTicks()
 	}
-	covered, progress := p.leading.extension.Renews(q.Id, m.now, next), p.node.Raft.Prs[q.Id]
+	covered, progress := p.leading.extension.Renews(q.Id, pl.now, next), p.node.Raft.Prs[q.Id]
 	return !covered || progress == nil || progress.State != raft.ProgressReplicate
 }

@@ -27,7 +27,7 @@ func (stores trio) countTicks(tick func()) (counts [3]int) {
 	for range 40 {
 		tick()
 		for i, g := range stores {
-			if g.raft.peers[1].slow.skipped == 0 {
+			if g.raft.peers.find(1).slow.skipped == 0 {
 				counts[i]++
 			}
 		}
@@ -50,7 +50,7 @@ func TestCoveredPeersSkipTicks(t *testing.T) {
 		}
 		stores.countTicks(tick)
 		require.Equal(t, [3]int{4, 4, 4}, stores.countTicks(tick))
-		require.Equal(t, leader.raft.ticks, leader.raft.peers[1].ticks, "timeouts count the skipped ticks too")
+		require.Equal(t, leader.raft.ticks, leader.raft.peers.find(1).ticks, "timeouts count the skipped ticks too")
 	}
 }
 
@@ -78,7 +78,7 @@ func TestALeaderThatSkipsTicksReportsAsOften(t *testing.T) {
 
 func TestTheLossOfItsLeaderEndsAPeersSkipping(t *testing.T) {
 	follower := newPair(t).follower
-	p := follower.raft.peers[1]
+	p := follower.raft.peers.find(1)
 	require.NotZero(t, p.slow.toSkip)
 	follower.tickAlone()
 	follower.run(laterTerm(follower, eraftpb.MessageType_MsgAppendResponse))
@@ -123,7 +123,7 @@ func TestAFollowerThatSkipsTicksWakesItsLeaderBeforeItCampaigns(t *testing.T) {
 				}
 				s.follower.run(Tick{})
 			}
-			first, silent := s.follower.sent[0], s.follower.raft.peers[1].node.SilentTicks()
+			first, silent := s.follower.sent[0], s.follower.raft.peers.find(1).node.SilentTicks()
 			require.NotNil(t, first.ExtraMsg, "%d requests, phase %d: %v", requests, phase, first)
 			require.Equal(t, raft_serverpb.ExtraMessageType_MsgRegionWakeUp, first.ExtraMsg.Type)
 			require.Less(t, int(silent), s.follower.raft.cfg.ElectionTicks, "%d requests, phase %d", requests, phase)
@@ -141,7 +141,7 @@ func TestAFollowerSkipsNoTicksWhileTheRequestsAreOverdue(t *testing.T) {
 		for range m.cfg.callAfter() {
 			s.follower.tickAlone()
 		}
-		require.Zero(t, m.peers[1].slow.toSkip, "phase %d", phase)
+		require.Zero(t, m.peers.find(1).slow.toSkip, "phase %d", phase)
 	}
 }
 
@@ -149,12 +149,12 @@ func TestAFollowerSkipsNoTicksWhileTheRequestsAreOverdue(t *testing.T) {
 func TestATransferUnderAPairLeaseEndsInTime(t *testing.T) {
 	stores := newPairedTrio(t, 1)
 	leader, transferee := stores.leaderOf(1), stores.followerAfterHeartbeat().raft
-	transferee.fullDisks.set(transferee.cfg.StoreID, disk_usage.DiskUsage_AlreadyFull)
+	transferee.disks.SetUsage(transferee.cfg.StoreID, disk_usage.DiskUsage_AlreadyFull)
 	leader.run(leader.put("a", 1, func(err error) { require.NoError(t, err) }))
 	stores.exchange()
-	node := leader.raft.peers[1].node
-	node.TransferLeader(transferee.peers[1].id)
-	leader.raft.markDirty(leader.raft.peers[1])
+	node := leader.raft.peers.find(1).node
+	node.TransferLeader(transferee.peers.find(1).id)
+	leader.raft.peers.markDirty(leader.raft.peers.find(1))
 	require.NotZero(t, node.Raft.LeadTransferee())
 	stores.ticks(10)
 	require.Zero(t, node.Raft.LeadTransferee())
@@ -166,7 +166,7 @@ func TestALeaderWithoutALeaseSkipsNoTicks(t *testing.T) {
 		leader.tickAlone()
 	}
 	for range 4 {
-		require.Zero(t, leader.raft.peers[1].slow.skipped)
+		require.Zero(t, leader.raft.peers.find(1).slow.skipped)
 		leader.tickAlone()
 	}
 	require.True(t, leader.views[1].IsLeader)
@@ -197,30 +197,30 @@ func TestPeersThatSkipTicksCountAsAlive(t *testing.T) {
 	stores := newPairedTrio(t, 1)
 	leader, follower := stores.leaderOf(1), stores.followerAfterHeartbeat()
 	stores.ticks(leader.raft.cfg.ElectionTicks - 1)
-	m, p := leader.raft, leader.raft.peers[1]
-	require.NoError(t, m.checkMajorityLives(p, p.region))
-	require.Less(t, follower.raft.leaderSilence(follower.raft.peers[1]), uint64(m.cfg.ElectionTicks))
+	m, p := leader.raft, leader.raft.peers.find(1)
+	require.NoError(t, m.members.checkMajorityLives(p, p.region))
+	require.Less(t, follower.raft.peers.find(1).leaderSilence(follower.raft.ticks), uint64(m.cfg.ElectionTicks))
 	living := pair{leader, follower}
 	living.ticks(downAfter * m.cfg.ElectionTicks)
-	require.Empty(t, m.downPeers(p))
+	require.Empty(t, p.downPeers(m.round))
 	living.ticks(m.cfg.ElectionTicks)
-	require.Len(t, m.downPeers(p), 1)
+	require.Len(t, p.downPeers(m.round), 1)
 }
 
 func TestNoRuleTakesSkippedTicksForSilence(t *testing.T) {
 	stores := newPairedTrio(t, 1)
 	leader, follower := stores.leaderOf(1), stores.followerAfterHeartbeat()
 	stores.ticks(leader.raft.cfg.ElectionTicks - 1)
-	leading, following := leader.raft.peers[1], follower.raft.peers[1]
+	leading, following := leader.raft.peers.find(1), follower.raft.peers.find(1)
 
 	leader.raft.cfg.LogGC.Silence = uint64(leader.raft.cfg.ElectionTicks / 2)
 	leading.node.Raft.Prs[following.id].Match--
-	allHave, _ := leader.raft.allHave(leading)
+	allHave, _ := leader.raft.logs.allHave(leading)
 	require.Less(t, allHave, leading.applied.Index, "the log keeps what the follower lacks")
 
-	leader.raft.leases = pairlease.NewRequester(leader.raft.cfg.pairLeases())
+	leader.raft.leases.requester = pairlease.NewRequester(leader.raft.cfg.pairLeases())
 	member := region.FindPeer(leading.region, following.id)
-	require.True(t, leader.raft.needsHeartbeat(leading, member, leader.now), "its store is not down")
+	require.True(t, leader.raft.leases.needsHeartbeat(leading, member, leader.now), "its store is not down")
 
 	var refusal error
 	follower.run(Recover{&apply.RecoverRequest{
@@ -229,7 +229,7 @@ func TestNoRuleTakesSkippedTicksForSilence(t *testing.T) {
 	require.ErrorContains(t, refusal, "has not lost its majority")
 
 	following.damage.stuck = true
-	require.Equal(t, raft.StallApply, follower.raft.stallOf(following), "a peer that lacks data does not campaign")
+	require.Equal(t, raft.StallApply, follower.raft.stall.ofPeer(following), "a peer that lacks data does not campaign")
 }
 
 func TestALeaderSoonRepeatsALostAppend(t *testing.T) {

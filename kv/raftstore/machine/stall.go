@@ -12,6 +12,8 @@ import "github.com/shoal-kv/shoal/raft"
 // transfers its leadership after it wakes. Only ticks count: if the process was suspended together with its
 // workers, no worker counts as hanging.
 type stallWatch struct {
+	*round
+
 	writing, applying workWatch
 	kind              raft.Stall
 }
@@ -34,24 +36,26 @@ func (w *workWatch) see(since Instant) {
 // lacks data.
 const leaderless = 3
 
-// stallOf returns the stall of a peer. A peer that lacks data which its log needs applies nothing
+// ofStore returns the stall that the last tick has found.
+func (s *stallWatch) ofStore() raft.Stall { return s.kind }
+
+// ofPeer returns the stall of a peer. A peer that lacks data which its log needs applies nothing
 // (op_ingest.go), and leaves campaigns to others. But it may be the only one with the last entries, and then
 // no other peer can win. So it campaigns if there is no leader for some time. As leader it reports the stall
 // again: it sends its entries to another peer, and transfers its leadership.
-func (m *RaftMachine) stallOf(p *peer) raft.Stall {
-	if p.damage.stuck && (p.isLeader() || m.leaderSilence(p) < uint64(leaderless*m.cfg.ElectionTicks)) {
-		return max(m.stall.kind, raft.StallApply)
+func (s *stallWatch) ofPeer(p *peer) raft.Stall {
+	if p.damage.stuck && (p.isLeader() || p.leaderSilence(s.ticks) < uint64(leaderless*s.cfg.ElectionTicks)) {
+		return max(s.kind, raft.StallApply)
 	}
-	return m.stall.kind
+	return s.kind
 }
 
 // watchWorkers checks the workers at each tick.
-func (m *RaftMachine) watchWorkers(t Tick) {
-	s := &m.stall
+func (s *stallWatch) watchWorkers(t Tick) {
 	s.writing.see(t.Writing)
 	s.applying.see(t.Applying)
 	s.kind = raft.StallNone
-	switch limit := m.cfg.StallTicks; {
+	switch limit := s.cfg.StallTicks; {
 	case limit == 0:
 	case s.writing.ticks >= limit:
 		s.kind = raft.StallWrite
@@ -60,16 +64,5 @@ func (m *RaftMachine) watchWorkers(t Tick) {
 	}
 	if t.Stuck {
 		s.kind = max(s.kind, raft.StallApply)
-		m.wakeLeaders()
-	}
-}
-
-// wakeLeaders lets hibernating leaders transfer their leadership. No request reaches the regions of a stuck
-// store, so nothing else would wake them.
-func (m *RaftMachine) wakeLeaders() {
-	for _, id := range m.order {
-		if p := m.peers[id]; p.isLeader() && p.hibernation.asleep && len(p.region.Peers) > 1 {
-			m.markDirty(p)
-		}
 	}
 }

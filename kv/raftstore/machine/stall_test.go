@@ -10,10 +10,10 @@ import (
 
 // A hang is detected only if a worker does the same piece of work at every tick up to the limit.
 func TestHangIsOnePieceOfWork(t *testing.T) {
-	m := &RaftMachine{cfg: Config{StallTicks: 3}}
+	s := &stallWatch{round: &round{cfg: Config{StallTicks: 3}}}
 	see := func(writing, applying Instant) raft.Stall {
-		m.watchWorkers(Tick{Writing: writing, Applying: applying})
-		return m.stall.kind
+		s.watchWorkers(Tick{Writing: writing, Applying: applying})
+		return s.ofStore()
 	}
 	for i := range 10 {
 		require.Equal(t, raft.StallNone, see(Instant(i+1), Instant(2*i+1)), "busy workers")
@@ -26,7 +26,7 @@ func TestHangIsOnePieceOfWork(t *testing.T) {
 	require.Equal(t, raft.StallNone, see(0, 5))
 	require.Equal(t, raft.StallApply, see(0, 5))
 	require.Equal(t, raft.StallNone, see(0, 0))
-	m.cfg.StallTicks = 0
+	s.cfg.StallTicks = 0
 	for range 10 {
 		require.Equal(t, raft.StallNone, see(9, 9))
 	}

@@ -37,23 +37,24 @@ func (b *writeBatch) holds(p *peer) bool {
 	return true
 }
 
-// proposeBatch proposes the next batch if it is due. Otherwise it sets the round's Wake to the due time.
-func (m *RaftMachine) proposeBatch() {
-	b := &m.batch
-	if len(b.waiting) == 0 || m.stopped {
+// proposeBatch proposes the next batch if it is due: it lists the waiting peers, and has them processed.
+// Otherwise it sets the round's Wake to the due time.
+func (ps *proposer) proposeBatch(processAll func()) {
+	b := &ps.batch
+	if len(b.waiting) == 0 || ps.stopped {
 		return
 	}
-	if due := b.began + maxBatchWait; b.undecided > 0 && m.now < due {
-		m.wakeAt(due)
+	if due := b.began + maxBatchWait; b.undecided > 0 && ps.now < due {
+		ps.wakeAt(due)
 		return
 	}
 	for _, p := range b.waiting {
 		p.proposals.awaitsBatch = false
-		m.list(p)
+		ps.peers.list(p)
 	}
 	clear(b.waiting)
-	*b = writeBatch{number: b.number + 1, began: m.now, waiting: b.waiting[:0], open: true}
-	m.processAll()
+	*b = writeBatch{number: b.number + 1, began: ps.now, waiting: b.waiting[:0], open: true}
+	processAll()
 	b.open = false
 }
 

@@ -27,7 +27,7 @@ func manyRegions(t testing.TB, n int) *RaftMachine {
 	for now := Instant(1); now < 100; now++ {
 		settle(m, m.Handle([]Mail{Tick{}}, now), now)
 	}
-	for _, p := range m.peers {
+	for _, p := range m.peers.byRegion {
 		require.True(t, p.isLeader() && p.applied.Term == p.term())
 	}
 	return m
@@ -107,7 +107,7 @@ func TestABatchForgetsAbandonedWrites(t *testing.T) {
 	m, _ := withWaitingWrites(t)
 	m.effects = new(Effects)
 	for _, id := range from(1, 3) {
-		m.abandonWrites(m.peers[id], m.peers[id].notLeader())
+		m.writes.abandonWrites(m.peers.find(id), m.peers.find(id).notLeader())
 	}
 	require.Len(t, m.Handle(nil, 1003).Write, 1)
 }
