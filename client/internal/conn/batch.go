@@ -1,6 +1,7 @@
 package conn
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
@@ -9,18 +10,11 @@ import (
 	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
-// A stream sends its requests in batches. A batch takes all requests that wait, and the next one leaves at
-// the first answer to it. So a lone request never waits, and batches grow with the load. A message costs the
-// client and the store more than a get does, and the writes of one message share their raft entries and a
-// sync.
-//
-// The first answer shows that the store has begun to finish the batch. The last one could be that of a
-// request that waits for a lock, or for a region without a quorum.
-//
-// Reads, writes and unlocks have a stage each, with batches of its own. Reads would otherwise wait for syncs,
-// and unlocks for the very requests that wait for their locks. Batches that are due together share a message.
+// A stream sends its requests in batches (stage.go). A message costs the client and the store more than a get
+// does, and the writes of one message share their raft entries and a sync. Reads and writes wait in separate
+// queues, or reads would wait for syncs.
 
-// kind is the stage in which a request waits.
+// kind decides in which queue a request waits.
 type kind uint8
 
 const (
@@ -28,17 +22,8 @@ const (
 	direct kind = iota
 	read
 	write
-	// An unlock commits or removes locks.
+	// An unlock commits or removes locks. It waits with the writes, and shares their raft entries.
 	unlock
-)
-
-// A batch without any answer delays the next one by at most these times.
-const (
-	// maxReadWait is short, because one read may wait for the disk or for a lock while the next ones need not.
-	maxReadWait = 2 * time.Millisecond
-	// maxWriteWait must be far above the time of a write under overload, or batches shrink just when they save
-	// most. It is seldom reached otherwise: a store ends the wait for a lock sooner.
-	maxWriteWait = 100 * time.Millisecond
 )
 
 // smallBytes limits the size of the requests of an exchange that waits for a batch. A larger one is worth its
@@ -69,71 +54,83 @@ func kindOf(calls []keyclient.Call) kind {
 	return direct
 }
 
-// stage has the batches of one kind.
-type stage struct {
+// queue has a stream's requests for the next batch of a stage. The stream's mutex guards its plain fields.
+type queue struct {
+	// stage is nil for direct requests. wake wakes the stream's sender.
+	stage *stage
+	wake  func()
+	// due is set when the stage lets the requests leave. askedAt is the time of the first batch since the last
+	// answer, or nil.
+	due     atomic.Bool
+	askedAt atomic.Pointer[time.Time]
+
 	// next is the batch that waits, and callers the number of its requests that are still wanted.
 	next    []*outgoing
 	callers int
-	// sent is the number of batches that have left. holdsUntil is the time until which the last one delays the
-	// next, or zero once it has an answer.
+	// sent is the number of batches that have left. unanswered is set until the last one has an answer.
 	sent       uint64
-	holdsUntil time.Time
+	unanswered bool
 }
 
-// stages are those of one stream, by kind. The stream's mutex guards them.
-type stages [unlock + 1]stage
+// queues are those of one stream.
+type queues [write + 1]queue
 
-// add encodes a waiter's request for the next batch of its kind.
-func (all *stages) add(w *waiter, req keyclient.Request) {
-	s := &all[w.kind]
-	w.batch = s.sent + 1
-	s.callers++
-	w.size = lastOf(&s.next).add(w.id, fieldOf(req), req)
-}
+func (all *queues) of(k kind) *queue { return &all[min(k, write)] }
 
-// finished notes that a request waits no longer, and reports whether that has made a batch due.
-func (all *stages) finished(w *waiter) bool {
-	s := &all[w.kind]
-	if w.batch > s.sent {
-		s.callers--
+// add encodes a waiter's request for the next batch.
+func (q *queue) add(w *waiter, req keyclient.Request) {
+	first := len(q.next) == 0
+	w.batch = q.sent + 1
+	q.callers++
+	w.size = lastOf(&q.next).add(w.id, fieldOf(req), req)
+	if q.stage != nil {
+		q.stage.add(q, w.kind, first)
 	}
-	if w.batch != s.sent || s.holdsUntil.IsZero() {
-		return false
-	}
-	s.holdsUntil = time.Time{}
-	return len(s.next) > 0
 }
 
-// takeDue returns the messages of the batches that may leave. again is the time at which a further batch is
-// due even without an answer, or zero.
-func (all *stages) takeDue(now time.Time) (due []*outgoing, again time.Time) {
-	limits := [len(all)]time.Duration{read: maxReadWait, write: maxWriteWait, unlock: maxWriteWait}
-	for k := range all {
-		switch s := &all[k]; {
-		case len(s.next) == 0:
-		case !now.Before(s.holdsUntil):
-			due = join(due, s.next)
-			s.leave(now, limits[k])
-		case again.IsZero() || s.holdsUntil.Before(again):
-			again = s.holdsUntil
+// start follows the last add of an exchange.
+func (q *queue) start() {
+	if q.stage != nil {
+		q.stage.start()
+	} else {
+		q.wake()
+	}
+}
+
+// finished notes that a request waits no longer.
+func (q *queue) finished(w *waiter, answered bool) {
+	if answered {
+		q.askedAt.Store(nil)
+	}
+	if w.batch > q.sent {
+		q.callers--
+	} else if w.batch == q.sent && q.unanswered {
+		q.unanswered = false
+		q.stage.answered(q)
+	}
+}
+
+// takeDue returns the messages of the batches that may leave. Batches that are due together share a message.
+func (all *queues) takeDue() (due []*outgoing) {
+	for i := range all {
+		q := &all[i]
+		if q.stage != nil && !q.due.Swap(false) || len(q.next) == 0 {
+			continue
 		}
+		due = join(due, q.next)
+		q.sent, q.unanswered = q.sent+1, q.stage != nil && q.callers > 0
+		if q.stage != nil && q.callers == 0 { // nobody would notice an answer
+			q.stage.answered(q)
+		}
+		q.next, q.callers = nil, 0
 	}
-	return due, again
-}
-
-// leave notes that the next batch is sent. Nobody would notice the answers to one whose callers have all
-// given up, so it delays no other.
-func (s *stage) leave(now time.Time, limit time.Duration) {
-	if s.callers == 0 {
-		limit = 0
-	}
-	*s = stage{sent: s.sent + 1, holdsUntil: now.Add(limit)}
+	return due
 }
 
 // messages returns the number of messages that wait.
-func (all *stages) messages() (n int) {
-	for k := range all {
-		n += len(all[k].next)
+func (all *queues) messages() (n int) {
+	for i := range all {
+		n += len(all[i].next)
 	}
 	return n
 }

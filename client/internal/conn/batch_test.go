@@ -33,11 +33,14 @@ type recorded struct {
 }
 
 func newRecorded(t *testing.T) *recorded {
-	r := &recorded{t: t, conn: &Conn{life: t.Context()}, st: newStream(t.Context(), nil)}
-	r.messages = make(chan []uint64, 16)
+	return addRecorded(t, &Conn{life: t.Context(), writes: stage{longest: maxWriteWait}}, 1)
+}
+
+func addRecorded(t *testing.T, c *Conn, id uint64) *recorded {
+	r := &recorded{t: t, conn: c, st: newStream(t.Context(), &c.writes, nil), messages: make(chan []uint64, 16)}
 	s := new(store)
 	s.open.Store(r.st)
-	r.conn.stores.Store(uint64(1), s)
+	r.conn.stores.Store(id, s)
 	go r.st.send(r)
 	r.requireMessage(0, 0) // the ping
 	return r
@@ -74,7 +77,7 @@ func (r *recorded) requireMessage(after time.Duration, ids ...uint64) {
 
 func TestTheNextBatchLeavesAtTheFirstAnswerOrAtItsLimit(t *testing.T) {
 	for req, limit := range map[keyclient.Request]time.Duration{
-		aGet: maxReadWait, aPrewrite: maxWriteWait, aCommit: maxWriteWait,
+		aGet: maxReadWait, aPrewrite: 2 * waitPerRequest, aCommit: 2 * waitPerRequest,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRecorded(t)
@@ -97,27 +100,58 @@ func TestTheNextBatchLeavesAtTheFirstAnswerOrAtItsLimit(t *testing.T) {
 	}
 }
 
-func TestNoOtherKindWaitsForAWrite(t *testing.T) {
+func TestAWriteWaitsForNoUnlockAndOthersWaitForNoWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRecorded(t)
 		large := &kvrpcpb.RawPutRequest{Context: toStore, Value: make([]byte, smallBytes)}
-		for i, req := range []keyclient.Request{aPrewrite, aCommit, aGet, large, large} {
+		for i, req := range []keyclient.Request{aCommit, aPrewrite, aGet, large, large} {
 			r.ask(t.Context(), req)
 			r.requireMessage(0, uint64(i+1))
 		}
 	})
 }
 
-func TestBatchesThatAreDueTogetherShareAMessage(t *testing.T) {
+func TestUnlocksLeaveWithTheNextWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRecorded(t)
-		for _, req := range []keyclient.Request{aPrewrite, aCommit, aPrewrite, aCommit} {
+		for _, req := range []keyclient.Request{aPrewrite, aCommit, aPrewrite} {
 			r.ask(t.Context(), req)
 		}
 		r.requireMessage(0, 1)
-		r.requireMessage(0, 2)
-		r.answer(1, 2)
-		r.requireMessage(0, 3, 4)
+		r.answer(1)
+		r.requireMessage(0, 2, 3)
+	})
+}
+
+func TestWritesWaitForEachStoreUnlessItIsSilent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		first := newRecorded(t)
+		second := addRecorded(t, first.conn, 2)
+		other := &kvrpcpb.PrewriteRequest{Context: &kvrpcpb.Context{Peer: &metapb.Peer{StoreId: 2}}}
+		toBoth := func() { first.ask(t.Context(), aPrewrite, other) }
+		toBoth()
+		toBoth()
+		first.requireMessage(0, 1)
+		first.answer(1)
+		first.requireMessage(2*waitPerRequest, 2)
+
+		first.answer(2)
+		<-time.After(maxWriteWait)
+		toBoth()
+		first.requireMessage(0, 3)
+		toBoth()
+		first.answer(3)
+		first.requireMessage(0, 4)
+
+		second.answer(1)
+		toBoth()
+		first.answer(4)
+		first.requireMessage(0, 5)
+		toBoth()
+		first.answer(5)
+		require.Empty(t, first.messages, "the second store is awaited again")
+		second.answer(5)
+		first.requireMessage(0, 6)
 	})
 }
 

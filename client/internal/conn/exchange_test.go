@@ -85,7 +85,7 @@ func TestConnectionsShareNoChannels(t *testing.T) {
 	for range 10 { // a pool may drop what it gets
 		synctest.Test(t, func(t *testing.T) {
 			c, s := &Conn{life: t.Context()}, new(store)
-			s.open.Store(newStream(t.Context(), nil))
+			s.open.Store(newStream(t.Context(), new(stage), nil))
 			c.stores.Store(uint64(1), s)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()

@@ -10,7 +10,7 @@ import (
 
 // waiting returns an open stream with one request.
 func waiting(t *testing.T, previous *stream) (*stream, *waiter) {
-	st, w := newStream(t.Context(), previous), &waiter{done: make(chan struct{}, 1)}
+	st, w := newStream(t.Context(), new(stage), previous), &waiter{done: make(chan struct{}, 1)}
 	close(st.ready)
 	require.NoError(t, st.enqueue(&kvrpcpb.GetRequest{}, w))
 	return st, w

@@ -1,0 +1,108 @@
+package conn
+
+import (
+	"slices"
+	"sync"
+	"time"
+)
+
+// A stage decides when the requests that wait in some streams leave. A batch takes all of them, and the next
+// batch leaves when each of its stores has answered one request. So a lone request never waits, and batches
+// grow with the load.
+//
+// The first answer shows that a store has begun to finish the batch. The last one could be that of a request
+// that waits for a lock, or for a region without a quorum.
+//
+// Each stream has its own stage for reads, but all streams of a Conn share one for writes. Their stores then
+// receive their messages at the same time, and each store syncs its own entries together with those that it
+// replicates for the others. With a stage for each store, the same writes need half as many syncs again.
+type stage struct {
+	// longest limits the time for which a batch delays the next one.
+	longest time.Duration
+
+	mu sync.Mutex
+	// waiting are the queues with requests for the next batch, and next counts these requests.
+	waiting []*queue
+	next    tally
+	// last counts the requests of the last batch. awaited are its queues without an answer, which delay the
+	// next batch until the time until.
+	last    tally
+	awaited []*queue
+	until   time.Time
+	alarm   *time.Timer
+}
+
+// tally counts the requests of a batch. unlocks are among requests.
+type tally struct{ requests, unlocks int }
+
+func (t tally) onlyUnlocks() bool { return t.requests == t.unlocks }
+
+// A batch without an answer delays the next one by waitPerRequest for each of its requests.
+//
+// A single request may wait for a lock whose commit is in the next batch, so it must not delay that batch for
+// long. Many requests seldom all wait for locks. They are rather slow because the stores are busy, and a
+// short limit would then shrink the batches just when they save most.
+const waitPerRequest = 2 * time.Millisecond
+
+// The longest delays. One read may wait for the disk while the next ones need not. A store that has
+// answered nothing for maxWriteWait is not awaited any more, or it would slow the writes to all others down.
+const maxReadWait, maxWriteWait = waitPerRequest, 100 * time.Millisecond
+
+// add counts a request that a queue has got. first is set if the queue had none. A call of start must follow.
+func (s *stage) add(q *queue, k kind, first bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if first {
+		s.waiting = append(s.waiting, q)
+	} else if q.due.Load() {
+		return // it leaves with the last batch
+	}
+	if s.next.requests++; k == unlock {
+		s.next.unlocks++
+	}
+}
+
+// answered notes that a queue's last batch needs no further answer.
+func (s *stage) answered(q *queue) {
+	s.mu.Lock()
+	s.awaited = slices.DeleteFunc(s.awaited, func(other *queue) bool { return other == q })
+	s.mu.Unlock()
+	s.start()
+}
+
+// start lets the next batch leave if it is due, and otherwise calls itself again at the time limit.
+//
+// A batch of only unlocks delays only further unlocks. Otherwise each transaction of a lone caller would wait
+// for the commit records of the previous one.
+func (s *stage) start() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.waiting) == 0 {
+		return
+	}
+	now := time.Now()
+	isHeld := len(s.awaited) > 0 && (!s.last.onlyUnlocks() || s.next.onlyUnlocks())
+	if isHeld && now.Before(s.until) {
+		s.startAt(s.until.Sub(now))
+		return
+	}
+	s.last, s.next, s.awaited = s.next, tally{}, s.awaited[:0]
+	s.until = now.Add(min(time.Duration(s.last.requests)*waitPerRequest, s.longest))
+	for _, q := range s.waiting {
+		q.askedAt.CompareAndSwap(nil, &now)
+		if asked := q.askedAt.Load(); asked == nil || now.Sub(*asked) < maxWriteWait {
+			s.awaited = append(s.awaited, q)
+		}
+		q.due.Store(true)
+		q.wake()
+	}
+	s.waiting = s.waiting[:0]
+}
+
+func (s *stage) startAt(d time.Duration) {
+	if s.alarm == nil {
+		s.alarm = time.AfterFunc(d, s.start)
+	} else {
+		s.alarm.Reset(d)
+	}
+}
