@@ -40,16 +40,16 @@ func TestJSONNamesWhatItWouldLose(t *testing.T) {
 		right
 	}
 	for want, err := range map[string]error{
-		".V.n: export it":                    snapshotOf(hidden{1}),
-		`.V["k"][1].n: export it`:            snapshotOf(map[string][]*hidden{"k": {nil, {1}}}),
-		".V: it comes back with another":     snapshotOf("id\xff"),
-		`.V["\xff"]: its key`:                snapshotOf(map[string]bool{"\xff": true}),
-		".V: its int comes back as float64":  snapshotOf[any](1),
-		".V.N: it comes back":                snapshotOf(stamped{time.Now(), 1}),
-		".V.left.N: it comes back":           snapshotOf(both{left{1}, right{2}}),
-		".V[0]: it comes back":               snapshotOf([]json.RawMessage{[]byte(`{"a": 1}`)}),
-		"cannot unmarshal object into":       snapshotOf[error](&net.AddrError{}),
-		"unsupported type: map[bool]float64": snapshotOf(map[bool]float64{true: 1}),
+		".V.n: export it":                   snapshotOf(hidden{1}),
+		`.V["k"][1].n: export it`:           snapshotOf(map[string][]*hidden{"k": {nil, {1}}}),
+		".V: it comes back with another":    snapshotOf("id\xff"),
+		`.V["\xff"]: its key`:               snapshotOf(map[string]bool{"\xff": true}),
+		".V: its int comes back as float64": snapshotOf[any](1),
+		".V.N: it comes back":               snapshotOf(stamped{time.Now(), 1}),
+		".V.left.N: it comes back":          snapshotOf(both{left{1}, right{2}}),
+		".V[0]: it comes back":              snapshotOf([]json.RawMessage{[]byte(`{"a": 1}`)}),
+		"cannot unmarshal object into":      snapshotOf[error](&net.AddrError{}),
+		"member name must be a string":      snapshotOf(map[bool]float64{true: 1}),
 	} {
 		require.ErrorContains(t, err, want)
 	}

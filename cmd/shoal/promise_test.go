@@ -27,7 +27,11 @@ func TestPromisedCommands(t *testing.T) {
 		for _, path := range paths(cmd) {
 			have = append(have, path)
 			cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
-				have = append(have, fmt.Sprintf("%s --%s %s", path, f.Name, f.Value.Type()))
+				kind := f.Value.Type()
+				if _, isText := f.Value.(interface{ Get() any }); isText { // pflag names a Go type, which users never see
+					kind = ""
+				}
+				have = append(have, fmt.Sprintf("%s --%s %s", path, f.Name, kind))
 				if f.Shorthand != "" {
 					have = append(have, fmt.Sprintf("%s -%s = --%s", path, f.Shorthand, f.Name))
 				}

@@ -36,7 +36,7 @@ func TestMistakesOnTheCommandLine(t *testing.T) {
 		"ctl store limit 1 -1.5":      "-1.5 looks like a flag; a -- before the arguments makes it a value: shoal ctl store limit -- … -1.5\nUsage: shoal ctl store limit [STORE|all [RATE]] [flags]\nSee `shoal ctl store limit --help`",
 		"playground --nothing-at-all": "unknown flag: --nothing-at-all\nSee `shoal playground --help`",
 		"playground 3":                "\"3\" is not a command of shoal playground, which has display, scale-in, scale-out\nSee `shoal playground --help`",
-		"playground --kv three":       "invalid argument \"three\" for \"--kv\" flag: strconv.ParseInt: parsing \"three\": invalid syntax\nSee `shoal playground --help`",
+		"playground --kv three":       "invalid argument \"three\" for \"--kv\" flag: must be an integer\nSee `shoal playground --help`",
 	} {
 		_, err := run(strings.Fields(args)...)
 		require.EqualError(t, err, want, args)

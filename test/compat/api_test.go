@@ -257,6 +257,10 @@ func typeText(t types.Type) string {
 		return [...]string{"chan ", "chan<- ", "<-chan "}[t.Dir()] + typeText(t.Elem())
 	case *types.Signature:
 		return "func" + signatureText(t)
+	case *types.Interface:
+		if t.Empty() {
+			return "any"
+		}
 	}
 	return types.TypeString(t, shortPath)
 }
