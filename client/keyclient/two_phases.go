@@ -12,7 +12,9 @@ import (
 	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
-// A transaction across regions follows Percolator, with one more step:
+// A transaction across regions commits in one of three ways. A small one that writes all keys that it has
+// read, such as a transfer, commits in parallel (parallel.go). After a conflict, it commits its primary
+// region last. The general way follows Percolator, with one more step:
 //
 //	lock the written keys → get the commit timestamp → validate the reads → commit the primary key → the others
 //
@@ -27,8 +29,6 @@ import (
 // Until then the primary key has no lock. Every client treats that like a prewrite that is still on its way.
 // A region's bound is above the versions of all readers that have missed its locks (T34). If a store returns
 // none, the client gets a timestamp after the prewrites, and commits above that.
-//
-// A small transaction without any validation takes a shorter way (parallel.go).
 
 // maxPushes is how often readers may push a transaction's commit timestamp. After that the transaction begins
 // again, and the new attempt cannot be pushed. Otherwise a reader whose clock is ahead would push it forever.

@@ -2,10 +2,10 @@ package request
 
 import "github.com/shoal-kv/shoal/kv/storage"
 
-// A Run takes a task set through its steps, and never blocks. When a step must wait, the run asks its Shell,
-// which calls the run again once the wait is over. A server's shell waits on goroutines, and the simulator's
-// shell in events. So both decide in the same code what happens at a time limit, after a late outcome, and
-// when a task leaves its task set.
+// A Run takes a task set through its steps, and blocks only inside its Shell. When a step must wait, the run
+// asks its Shell, which calls the run again once the wait is over. A server's shell waits on goroutines, and
+// the simulator's shell in events. So both decide in the same code what happens at a time limit, after a late
+// outcome, and when a task leaves its task set.
 //
 // A run has one owner at a time. A call of Shell.Go, Wait, Announce or Write passes it on, and so does a
 // Snapshot that is not ready. The caller must not touch the run afterwards.
@@ -38,8 +38,8 @@ type Shell interface {
 	// Snapshot returns a snapshot of the task set's target if one is ready; a detached run may wait for it.
 	// Otherwise the shell calls Run.GotSnapshot, at the time limit at the latest.
 	Snapshot() (snap storage.Snapshot, ready bool, err error)
-	// Read calls TaskSet.Execute and then Run.Executed, until all commands are executed. Only a detached run may
-	// wait in it.
+	// Read calls TaskSet.Execute and then Run.Executed, until all commands are executed. It may wait for a
+	// client that reads slowly, unless the run holds latches. Only a detached run may wait for anything else.
 	Read(snap storage.Snapshot, err error)
 	// Write submits TaskSet.Writes. It calls End with the outcome, and Expire if the time limit comes first.
 	Write(p *Proposal)

@@ -59,10 +59,12 @@ type queue struct {
 	// stage is nil for direct requests. wake wakes the stream's sender.
 	stage *stage
 	wake  func()
-	// due is set when the stage lets the requests leave. askedAt is the time of the first batch since the last
-	// answer, or nil.
-	due     atomic.Bool
-	askedAt atomic.Pointer[time.Time]
+	// due is set when the stage lets the requests leave.
+	due atomic.Bool
+	// One batch at a time is timed, until it or a later one has an answer. timed is its number, and timedAt the
+	// time at which it has left, in Unix nanoseconds; both are 0 if there is none. took is the last result.
+	timed         uint64
+	timedAt, took atomic.Int64
 
 	// next is the batch that waits, and callers the number of its requests that are still wanted.
 	next    []*outgoing
@@ -99,8 +101,9 @@ func (q *queue) start() {
 
 // finished notes that a request waits no longer.
 func (q *queue) finished(w *waiter, answered bool) {
-	if answered {
-		q.askedAt.Store(nil)
+	if answered && q.timed != 0 && w.batch >= q.timed {
+		q.took.Store(time.Now().UnixNano() - q.timedAt.Swap(0))
+		q.timed = 0
 	}
 	if w.batch > q.sent {
 		q.callers--
@@ -108,6 +111,15 @@ func (q *queue) finished(w *waiter, answered bool) {
 		q.unanswered = false
 		q.stage.answered(q)
 	}
+}
+
+// latency returns how long the store takes to answer a batch. It grows while the store is silent.
+func (q *queue) latency(now time.Time) time.Duration {
+	took := q.took.Load()
+	if at := q.timedAt.Load(); at != 0 {
+		took = max(took, now.UnixNano()-at)
+	}
+	return time.Duration(took)
 }
 
 // takeDue returns the messages of the batches that may leave. Batches that are due together share a message.
@@ -119,6 +131,10 @@ func (all *queues) takeDue() (due []*outgoing) {
 		}
 		due = join(due, q.next)
 		q.sent, q.unanswered = q.sent+1, q.stage != nil && q.callers > 0
+		if q.unanswered && q.timed == 0 {
+			q.timed = q.sent
+			q.timedAt.Store(time.Now().UnixNano())
+		}
 		if q.stage != nil && q.callers == 0 { // nobody would notice an answer
 			q.stage.answered(q)
 		}

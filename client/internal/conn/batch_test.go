@@ -123,7 +123,7 @@ func TestUnlocksLeaveWithTheNextWrites(t *testing.T) {
 	})
 }
 
-func TestWritesWaitForEachStoreUnlessItIsSilent(t *testing.T) {
+func TestWritesWaitForEachStoreUnlessItIsSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		first := newRecorded(t)
 		second := addRecorded(t, first.conn, 2)
@@ -143,15 +143,19 @@ func TestWritesWaitForEachStoreUnlessItIsSilent(t *testing.T) {
 		first.answer(3)
 		first.requireMessage(0, 4)
 
-		second.answer(1)
+		second.answer(1) // late
 		toBoth()
 		first.answer(4)
 		first.requireMessage(0, 5)
+		second.answer(5) // at once
 		toBoth()
 		first.answer(5)
-		require.Empty(t, first.messages, "the second store is awaited again")
-		second.answer(5)
 		first.requireMessage(0, 6)
+		toBoth()
+		first.answer(6)
+		require.Empty(t, first.messages, "the second store is awaited again")
+		second.answer(6)
+		first.requireMessage(0, 7)
 	})
 }
 

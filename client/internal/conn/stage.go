@@ -1,6 +1,8 @@
 package conn
 
 import (
+	"cmp"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -15,7 +17,7 @@ import (
 //
 // Each stream has its own stage for reads, but all streams of a Conn share one for writes. Their stores then
 // receive their messages at the same time, and each store syncs its own entries together with those that it
-// replicates for the others. With a stage for each store, the same writes need half as many syncs again.
+// replicates for the others. With a stage for each store, the same writes need 50 % more syncs.
 type stage struct {
 	// longest limits the time for which a batch delays the next one.
 	longest time.Duration
@@ -30,6 +32,8 @@ type stage struct {
 	awaited []*queue
 	until   time.Time
 	alarm   *time.Timer
+	// quickest is the least latency among the queues of the last batch.
+	quickest time.Duration
 }
 
 // tally counts the requests of a batch. unlocks are among requests.
@@ -44,9 +48,12 @@ func (t tally) onlyUnlocks() bool { return t.requests == t.unlocks }
 // short limit would then shrink the batches just when they save most.
 const waitPerRequest = 2 * time.Millisecond
 
-// The longest delays. One read may wait for the disk while the next ones need not. A store that has
-// answered nothing for maxWriteWait is not awaited any more, or it would slow the writes to all others down.
+// The longest delays. One read may wait for the disk while the next ones need not.
 const maxReadWait, maxWriteWait = waitPerRequest, 100 * time.Millisecond
+
+// slowFactor is how many times as long as the quickest store a store may take, and still be awaited.
+// Otherwise a store that is distant, overloaded or hung would set the pace of the writes to all others.
+const slowFactor = 4
 
 // add counts a request that a queue has got. first is set if the queue had none. A call of start must follow.
 func (s *stage) add(q *queue, k kind, first bool) {
@@ -88,9 +95,15 @@ func (s *stage) start() {
 	}
 	s.last, s.next, s.awaited = s.next, tally{}, s.awaited[:0]
 	s.until = now.Add(min(time.Duration(s.last.requests)*waitPerRequest, s.longest))
+	// The last batch counts too, because this one may have only the slow store's requests.
+	before := s.quickest
+	s.quickest = math.MaxInt64
 	for _, q := range s.waiting {
-		q.askedAt.CompareAndSwap(nil, &now)
-		if asked := q.askedAt.Load(); asked == nil || now.Sub(*asked) < maxWriteWait {
+		s.quickest = min(s.quickest, q.latency(now))
+	}
+	slow := max(slowFactor*min(s.quickest, cmp.Or(before, s.quickest)), waitPerRequest)
+	for _, q := range s.waiting {
+		if q.latency(now) <= slow {
 			s.awaited = append(s.awaited, q)
 		}
 		q.due.Store(true)

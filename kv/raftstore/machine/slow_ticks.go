@@ -12,7 +12,7 @@ import (
 // its heartbeat then. A peer receives the next tick again
 //
 //   - when it has had work (markDirty), such as a write.
-//   - when any pair lease or hold of the store begins or ends, so that a failure is noticed in time.
+//   - when any pair lease or hold of this worker begins or ends, so that a failure is noticed in time.
 //   - while the requests for a hold are overdue, so that a follower wakes its leader before it campaigns.
 //   - while the store stalls or is about to stop.
 //

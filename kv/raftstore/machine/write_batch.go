@@ -1,7 +1,8 @@
 package machine
 
 // The writes of all regions are proposed in batches. A batch takes all writes that wait, and the next one
-// starts when all its entries are decided. So a lone write never waits, and batches grow with the load.
+// starts when all its entries are committed, or their leaders have lost their terms. It does not wait until
+// they are applied. So a lone write never waits, and batches grow with the load.
 //
 // In addition to its own bytes, a write costs a share of its entry (a raft message to each follower, an
 // acknowledgement, an applied index) and a share of the round that processes it (a wake-up of every worker on
@@ -9,17 +10,23 @@ package machine
 // one frame to each other store. A region with so many writes that these costs no longer matter
 // (worthAnEntry) waits for no batch.
 
-// maxBatchWait is the longest time for which a batch delays the next one. It matters when a region has lost
-// its quorum. Such a region delays only one batch, because it joins no other before its entry is decided. The
-// limit must be far above the time of a batch under overload, or batches shrink just when they save most.
-const maxBatchWait = 100_000_000 // 100 ms
+// A batch lasts until its slowest region has committed. That region may have distant followers, or no quorum.
+// So a region waits for the batch at most waitFactor times as long as its own last entry took, and at most
+// maxBatchWait. Both limits must be far above the usual time of a batch under overload, or batches shrink
+// just when they save most. A slow region joins no further batch before its entry is committed.
+const (
+	waitFactor   = 4
+	maxBatchWait = 100_000_000 // 100 ms
+)
 
 // writeBatch is the state of a RaftMachine's batches.
 type writeBatch struct {
-	// number and began describe the last batch, and undecided counts its entries without an outcome.
+	// number and began describe the last batch, and undecided counts its entries that are not committed.
 	number    uint64
 	began     Instant
 	undecided int
+	// limit is the longest time for which the last batch may delay the waiting peers.
+	limit Instant
 	// waiting are the peers whose writes wait for the next batch. open is true while they propose them.
 	waiting []*peer
 	open    bool
@@ -31,6 +38,12 @@ func (b *writeBatch) holds(p *peer) bool {
 		return false
 	}
 	if !p.proposals.awaitsBatch {
+		if len(b.waiting) == 0 {
+			b.limit = maxBatchWait
+		}
+		if took := p.proposals.took; took > 0 {
+			b.limit = min(b.limit, waitFactor*took)
+		}
 		p.proposals.awaitsBatch = true
 		b.waiting = append(b.waiting, p)
 	}
@@ -44,7 +57,7 @@ func (ps *proposer) proposeBatch(processAll func()) {
 	if len(b.waiting) == 0 || ps.stopped {
 		return
 	}
-	if due := b.began + maxBatchWait; b.undecided > 0 && ps.now < due {
+	if due := b.began + b.limit; b.undecided > 0 && ps.now < due {
 		ps.wakeAt(due)
 		return
 	}
@@ -67,7 +80,7 @@ func (b *writeBatch) join(p *peer) uint64 {
 	return b.number
 }
 
-// decided counts an entry whose outcome is known, or no longer depends on this leader.
+// decided counts an entry that is committed, or no longer depends on this leader.
 func (b *writeBatch) decided(e *pendingEntry) {
 	if e.batch != 0 && e.batch == b.number {
 		b.undecided--

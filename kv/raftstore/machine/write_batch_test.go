@@ -102,6 +102,17 @@ func TestARegionWithoutAQuorumDelaysOneBatch(t *testing.T) {
 	require.Len(t, m.Handle(append(persisted(second), writeTo(5)...), due+1).Write, 1)
 }
 
+func TestAQuickRegionDoesNotWaitLongForASlowOne(t *testing.T) {
+	const took = 10
+	m := manyRegions(t, 2)
+	m.Handle(persisted(m.Handle(writeTo(1), 1000)), 1000+took)
+	require.Len(t, m.Handle(writeTo(2), 2000).Write, 1)
+	round := m.Handle(writeTo(1), 2001)
+	require.Empty(t, round.Write)
+	require.Equal(t, Instant(2000+waitFactor*took), round.Wake)
+	require.Len(t, m.Handle(nil, round.Wake).Write, 1)
+}
+
 // A waiting peer may have nothing to write when its batch starts.
 func TestABatchForgetsAbandonedWrites(t *testing.T) {
 	m, _ := withWaitingWrites(t)
