@@ -388,7 +388,7 @@ func (k *kv) deleteRange(cmd *cobra.Command, doomed keyrange.Range) error {
 	ctx, stop := k.interruptible(cmd) // there may be many regions, each of which gets a request of its own
 	defer stop()
 	return k.withKV(ctx, func(r records) error {
-		if all := len(doomed.Start) == 0; all && !k.txn && k.choice() == presentKeys {
+		if all := len(doomed.Start) == 0; all && !k.txn && k.keyspace != "" {
 			if err := k.forgetNew(ctx, k.keyspace); err != nil {
 				warnOf(cmd, "later commands without --txn=false will write transactions into the emptied keyspace: "+err.Error())
 			}

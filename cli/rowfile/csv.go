@@ -79,7 +79,8 @@ func (c *csvReader) readHeader() (err error) {
 		return err
 	}
 	c.input = &bounded{r: search.r, delimiter: byte(c.dialect.delimiter), limit: c.opts.Limit, loneCR: search.loneCR}
-	c.input.rareQuotes = c.dialect.tabbed() && !search.quoted && !c.table.key.stated
+	exported := c.table.key.stated && c.table.values[0].stated
+	c.input.rareQuotes = c.dialect.tabbed() && !search.quoted && !exported
 	c.records, c.above, c.notes = c.dialect.reader(c.input), search.lines, c.table.notes
 	c.records.ReuseRecord = true
 	if len(search.titles) > 0 {

@@ -115,6 +115,8 @@ func TestQuotesBetweenTabs(t *testing.T) {
 	}
 	_, _, err := readTable(header+"a\t\"open", "")
 	require.ErrorIs(t, err, errOpenQuote)
+	_, _, err = readTable("id:text\tname\n1\t\"big\n2\tmid\n3\t12\"\n", "")
+	require.ErrorIs(t, err, errNeedlessQuotes, "the key's form says nothing about quotes")
 }
 
 // An export may have the key "key" with the value "value", so that line stays a row.
