@@ -298,6 +298,8 @@ func TestAnotherLeadersFileRemovesNoReplica(t *testing.T) {
 	m, second := lead(3, "")
 	require.Equal(t, want, second)
 
+	_, err := m.SetConfig(map[string]string{"location-labels": ""})
+	require.ErrorContains(t, err, "clear isolation-level first")
 	s, err := m.SetConfig(map[string]string{"location-labels": "zone"})
 	d.save(t, s, err)
 	_, third := lead(7, "rack")

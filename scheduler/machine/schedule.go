@@ -134,6 +134,10 @@ func (t *Term) SetConfig(values map[string]string) (*Save, error) {
 	if err != nil {
 		return nil, err
 	}
+	if labels, set := values["location-labels"]; set && labels == "" && t.settings.config.IsolationLevel != "" &&
+		cfg.IsolationLevel != "" {
+		return nil, errors.Errorf("isolation-level %s needs location-labels: clear isolation-level first", cfg.IsolationLevel)
+	}
 	if !reflect.DeepEqual(cfg.Replication, t.settings.config.Replication) {
 		switch {
 		case t.settings.rules[defaultRule] != nil:

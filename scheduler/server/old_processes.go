@@ -11,6 +11,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/tikvpb"
+	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/shoal-kv/shoal/proto/feature"
@@ -63,7 +64,14 @@ func (t *term) checkOldStores(ctx context.Context, old []*metapb.Store) error {
 			return nil
 		})
 	}
-	return asking.Wait()
+	if err := asking.Wait(); err != nil {
+		return err
+	}
+	for _, store := range old {
+		t.log.Warn("the cluster leaves the releases before 0.7.0 for good; this store did not answer, and must start with "+
+			"0.7.0 or later", zap.Uint64("store", store.Id), zap.String("address", store.Address))
+	}
+	return nil
 }
 
 // serves reports whether a store answers at its address. Every release names its own ID when it refuses a

@@ -95,7 +95,8 @@ func processMetrics(t *testing.T) []prometheus.Collector {
 // metric is what a registry contains about a metric.
 type metric struct{ labels, help string }
 
-var descForm = regexp.MustCompile(`^Desc\{fqName: "(\w+)", help: (".*"), constLabels: \{.*\}, variableLabels: \{(.*)\}\}$`)
+var descForm = regexp.MustCompile(
+	`^Desc\{fqName: "(\w+)", help: (".*"), unit: "\w*", constLabels: \{.*\}, variableLabels: \{(.*)\}\}$`)
 
 // described returns the metrics of a collector by name, including those without a value.
 func described(c prometheus.Collector) map[string]metric {
