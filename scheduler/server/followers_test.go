@@ -70,7 +70,7 @@ func TestFollowers(t *testing.T) {
 	require.NoError(t, err)
 
 	store, region := firstStore(), firstRegion()
-	_, err = pdc.Bootstrap(g.forwarded(leader.ClientURL()), &pdpb.BootstrapRequest{
+	_, err = g.connect(leader).Bootstrap(g.ctx, &pdpb.BootstrapRequest{
 		Header: g.header(), Store: store,
 		Region: region,
 	})

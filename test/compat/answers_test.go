@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/prometheus/common/expfmt"
+	"github.com/prometheus/common/model"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/test/compat/promise"
@@ -267,7 +268,8 @@ func (c *cluster) metrics() []string {
 
 func (c *cluster) metricsAt(service, address string) (list []string) {
 	page, _ := c.Request(http.MethodGet, "http://"+address+"/metrics", "")
-	families, err := new(expfmt.TextParser).TextToMetricFamilies(bytes.NewReader(page))
+	parser := expfmt.NewTextParser(model.LegacyValidation)
+	families, err := parser.TextToMetricFamilies(bytes.NewReader(page))
 	require.NoError(c.t, err)
 	for name, family := range families {
 		if !ownMetric.MatchString(name) || slices.Contains(chanceMetrics, name) {

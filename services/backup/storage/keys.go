@@ -62,6 +62,7 @@ func ReadKeys(file string) (*Keys, error) {
 
 // NewKey writes a new key file, which only its owner can read. It never replaces a file.
 func NewKey(file string) error {
+	//nolint:staticcheck // a hybrid key adds 1.5 KB to each object, and the age of many systems cannot read it
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
 		return err

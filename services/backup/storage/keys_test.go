@@ -10,7 +10,7 @@ import (
 )
 
 func TestAPastedKeyMayHaveBlanksAroundIt(t *testing.T) {
-	id, err := age.GenerateX25519Identity()
+	id, err := age.GenerateHybridIdentity()
 	require.NoError(t, err)
 	file := filepath.Join(t.TempDir(), "key")
 	require.NoError(t, os.WriteFile(file, []byte(" # the key \r\n  \r\n\t"+id.String()+" "), 0o600))
