@@ -100,6 +100,41 @@ func TestTheNextBatchLeavesAtTheFirstAnswerOrAtItsLimit(t *testing.T) {
 	}
 }
 
+func TestTheNextWritesWaitBrieflyForTheAnsweredCallers(t *testing.T) {
+	const took = 3 * time.Millisecond
+	synctest.Test(t, func(t *testing.T) {
+		r := newRecorded(t)
+		write := func(callers int) {
+			for range callers {
+				r.ask(t.Context(), aPrewrite)
+			}
+		}
+		for id := range uint64(2) {
+			r.ask(t.Context(), aPrewrite, aPrewrite)
+			r.requireMessage(0, 2*id+1, 2*id+2) // a lone caller waits for no other
+			<-time.After(took)
+			r.answer(2*id+1, 2*id+2)
+		}
+		write(4)
+		r.requireMessage(0, 5)
+		r.answer(5)
+		r.requireMessage(0, 6, 7, 8)
+
+		write(1)
+		<-time.After(took)
+		r.answer(6, 7, 8)
+		write(1)
+		require.Empty(t, r.messages)
+		write(1)
+		r.requireMessage(0, 9, 10, 11)
+
+		write(1)
+		<-time.After(took)
+		r.answer(9, 10, 11)
+		r.requireMessage(took/returnDivisor, 12) // these callers have not returned
+	})
+}
+
 func TestAWriteWaitsForNoUnlockAndOthersWaitForNoWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRecorded(t)

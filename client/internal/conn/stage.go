@@ -15,6 +15,9 @@ import (
 // The first answer shows that a store has begun to finish the batch. The last one could be that of a request
 // that waits for a lock, or for a region without a quorum.
 //
+// A batch of writes is done only when most of its callers have returned with their next writes. Otherwise the
+// callers would divide into parts that take turns, and each part would pay for its own raft entries and syncs.
+//
 // Each stream has its own stage for reads, but all streams of a Conn share one for writes. Their stores then
 // receive their messages at the same time, and each store syncs its own entries together with those that it
 // replicates for the others. With a stage for each store, the same writes need 50 % more syncs.
@@ -26,18 +29,21 @@ type stage struct {
 	// waiting are the queues with requests for the next batch, and next counts these requests.
 	waiting []*queue
 	next    tally
-	// last counts the requests of the last batch. awaited are its queues without an answer, which delay the
-	// next batch until the time until.
-	last    tally
-	awaited []*queue
-	until   time.Time
-	alarm   *time.Timer
+	// last counts the requests of the last batch, and began is the time at which that batch has left.
+	last  tally
+	began time.Time
+	// The next batch waits for an answer in each of the awaited queues, and then until it has the expected
+	// number of writers. Both waits end at the time until.
+	awaited  []*queue
+	expected int
+	until    time.Time
+	alarm    *time.Timer
 	// quickest is the least latency among the queues of the last batch.
 	quickest time.Duration
 }
 
-// tally counts the requests of a batch. unlocks are among requests.
-type tally struct{ requests, unlocks int }
+// tally counts the requests of a batch. unlocks are among requests. writers are the callers of its writes.
+type tally struct{ requests, unlocks, writers int }
 
 func (t tally) onlyUnlocks() bool { return t.requests == t.unlocks }
 
@@ -55,6 +61,10 @@ const maxReadWait, maxWriteWait = waitPerRequest, 100 * time.Millisecond
 // Otherwise a store that is distant, overloaded or hung would set the pace of the writes to all others.
 const slowFactor = 4
 
+// The next batch expects three quarters of the writers, so it does not wait for the few that have met a lock.
+// The writers may never return, so it waits for them only a third as long as the last batch took.
+const expectedQuarters, returnDivisor = 3, 3
+
 // add counts a request that a queue has got. first is set if the queue had none. A call of start must follow.
 func (s *stage) add(q *queue, k kind, first bool) {
 	s.mu.Lock()
@@ -69,10 +79,22 @@ func (s *stage) add(q *queue, k kind, first bool) {
 	}
 }
 
+// addWriter counts a caller whose writes are in the queues. A call of start must follow.
+func (s *stage) addWriter() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.next.writers++
+}
+
 // answered notes that a queue's last batch needs no further answer.
 func (s *stage) answered(q *queue) {
 	s.mu.Lock()
+	wasLast := len(s.awaited) == 1 && s.awaited[0] == q
 	s.awaited = slices.DeleteFunc(s.awaited, func(other *queue) bool { return other == q })
+	if now := time.Now(); wasLast && now.Before(s.until) {
+		s.expected = (s.last.writers + s.next.writers) * expectedQuarters / 4
+		s.until = now.Add(now.Sub(s.began) / returnDivisor)
+	}
 	s.mu.Unlock()
 	s.start()
 }
@@ -88,12 +110,13 @@ func (s *stage) start() {
 		return
 	}
 	now := time.Now()
-	isHeld := len(s.awaited) > 0 && (!s.last.onlyUnlocks() || s.next.onlyUnlocks())
-	if isHeld && now.Before(s.until) {
+	awaitsAnswer := len(s.awaited) > 0 && (!s.last.onlyUnlocks() || s.next.onlyUnlocks())
+	if (awaitsAnswer || s.next.writers < s.expected) && now.Before(s.until) {
 		s.startAt(s.until.Sub(now))
 		return
 	}
 	s.last, s.next, s.awaited = s.next, tally{}, s.awaited[:0]
+	s.began, s.expected = now, 0
 	s.until = now.Add(min(time.Duration(s.last.requests)*waitPerRequest, s.longest))
 	// The last batch counts too, because this one may have only the slow store's requests.
 	before := s.quickest
