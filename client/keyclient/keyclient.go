@@ -20,6 +20,7 @@
 //	parallel.go   the commit across regions that its prewrites decide
 //	queue.go      the queues for a user's lock and for a hot key
 //	raw.go        raw keys
+//	raw_batch.go  writes of many raw keys
 //	admin.go      locks and records, for backups and administrators
 //
 // Exported functions take and return users' keys. All others have the prefix of their keyspace.
@@ -103,6 +104,8 @@ type Config struct {
 	Version  keyspace.Layout
 	Keyspace uint32
 	Raw      bool
+	// family is the column family of raw keys; empty means the default one.
+	family string
 	// Leases has the bindings of the keys that expire (computed.go). If it is nil, the client marks no value as
 	// permanent, and its additions keep no expiry.
 	Leases lease.Store

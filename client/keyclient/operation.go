@@ -33,6 +33,8 @@ type operation struct {
 	// once is set if a request must not be sent again after it may have been received: the error is errLost.
 	// lost is set once that has happened to a request of any operation.
 	once, lost bool
+	// rawBatch is set for a batch of raw writes (raw_batch.go), and written once it may have changed a key.
+	rawBatch, written bool
 
 	// failures counts the attempts in a row at which the same request has had no answer, or a store was
 	// overloaded. why is the reason of the last failure.
@@ -250,7 +252,7 @@ func (o *operation) refused(r *route, store uint64, e *errorpb.Error, code errco
 	case e.DiskFull != nil:
 		if 2*len(e.DiskFull.StoreId) < len(r.contexts) && o.failures < handoverRetries {
 			o.why = &errcode.Error{Code: errcode.Unavailable, Text: text}
-		} else if o.why = ErrDisksFull; o.failures >= fullRetries {
+		} else if o.why = ErrDisksFull; o.failures >= fullRetries && !o.rawBatch {
 			return ErrDisksFull
 		}
 	case e.NotLeader != nil, e.RegionNotFound != nil, e.KeyNotInRegion != nil,
@@ -357,6 +359,7 @@ func (o *operation) sendAll(todo []span, build func([]span, *kvrpcpb.Context) Re
 			calls[i].Request = build(b.spans, o.target(b.route))
 		}
 		o.env.Exchange(o.ctx, calls)
+		o.written = o.written || o.rawBatch && slices.ContainsFunc(calls, mayHaveWritten)
 		worst, overloaded := 0, slices.ContainsFunc(calls, isOverload)
 		for i, b := range batches {
 			again := b.spans
@@ -364,6 +367,9 @@ func (o *operation) sendAll(todo []span, build func([]span, *kvrpcpb.Context) Re
 			worst = max(worst, b.countFailures(ok))
 			if ok {
 				again, err = answered(b.spans, &calls[i])
+			}
+			if o.rawBatch && len(b.spans) > 1 && errcode.Of(err) == errcode.TooLarge {
+				again, err = b.halved(), nil
 			}
 			if err != nil {
 				return err

@@ -219,6 +219,7 @@ func (c *Client) scanRequest(to *kvrpcpb.Context, s Snapshot, q *Scan, r keyrang
 	if c.config.Raw {
 		return &kvrpcpb.RawScanRequest{
 			Context: to, StartKey: r.Start, EndKey: r.End, Limit: uint32(limit), KeyOnly: q.KeysOnly, Reverse: q.Reverse,
+			Cf: c.config.family,
 		}
 	}
 	return &kvrpcpb.ScanRequest{

@@ -67,10 +67,16 @@ func method(req keyclient.Request) (protowire.Number, func() response) {
 		return 13, as[kvrpcpb.RawGetResponse]
 	case *kvrpcpb.RawPutRequest:
 		return 15, as[kvrpcpb.RawPutResponse]
+	case *kvrpcpb.RawBatchPutRequest:
+		return 16, as[kvrpcpb.RawBatchPutResponse]
 	case *kvrpcpb.RawDeleteRequest:
 		return 17, as[kvrpcpb.RawDeleteResponse]
+	case *kvrpcpb.RawBatchDeleteRequest:
+		return 18, as[kvrpcpb.RawBatchDeleteResponse]
 	case *kvrpcpb.RawScanRequest:
 		return 19, as[kvrpcpb.RawScanResponse]
+	case *kvrpcpb.RawDeleteRangeRequest:
+		return 20, as[kvrpcpb.RawDeleteRangeResponse]
 	case *kvrpcpb.PessimisticRollbackRequest:
 		return 24, as[kvrpcpb.PessimisticRollbackResponse]
 	case *kvrpcpb.CheckTxnStatusRequest:

@@ -41,7 +41,7 @@ func TestTheFieldsAreThoseOfKvproto(t *testing.T) {
 		require.NotNil(t, decoded.Requests[1].GetEmpty())
 		require.Equal(t, responses[field.Name], reflect.TypeOf(responseTo(req)))
 	}
-	require.Equal(t, 18, carried)
+	require.Equal(t, 21, carried)
 }
 
 // A message changes its buffer as it grows, and other messages reuse the buffers that it has left.
