@@ -9,7 +9,6 @@ import (
 
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
-	tikverr "github.com/tikv/client-go/v2/error"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/internal/errcode"
@@ -44,14 +43,9 @@ func (o *options) withAdvice(ctx context.Context, err error) error {
 		return errors.Annotate(err, "interrupted")
 	case late && why != "":
 		return errors.Annotatef(err, "the stores have refused this for %v; the last reason: %s (--timeout waits longer)", o.timeout, why)
-	case unanswered(err) && why != "":
-		return errors.Annotatef(err, "the stores refuse this: %s", why)
 	case late:
 		return errors.Annotatef(err,
 			"no answer within %v; `shoal ctl --pd %s store` shows which stores are up, --timeout waits longer", o.timeout, o.pd)
-	case unanswered(err):
-		return errors.Annotatef(err,
-			"no store answers for the key; `shoal ctl --pd %s store` shows which stores are up, `region` who leads", o.pd)
 	case errcode.OfAny(err) == errcode.KeyMode && o.keyspace == "":
 		return fmt.Errorf("%w (--keyspace)", err)
 	case errcode.LacksTTL(err.Error()):
@@ -61,17 +55,11 @@ func (o *options) withAdvice(ctx context.Context, err error) error {
 	return err
 }
 
-// unanswered reports whether the client gave up with this error because no server answered.
-func unanswered(err error) bool {
-	return stderrors.Is(err, tikverr.ErrRegionUnavailable) || stderrors.Is(err, tikverr.ErrTiKVServerTimeout) ||
-		stderrors.Is(err, tikverr.ErrTiKVServerBusy)
-}
-
 // undetermined annotates the error of a write with whether the write may have taken effect, unless the error
 // is a store's final answer.
 func undetermined(ctx context.Context, err error) error {
-	inDoubt := tikverr.IsErrorUndetermined(err) || errcode.Of(err) == errcode.Undetermined
-	if err == nil || (ctx.Err() == nil && !unanswered(err) && !inDoubt) {
+	inDoubt := errcode.Of(err) == errcode.Undetermined || stderrors.Is(err, context.DeadlineExceeded)
+	if err == nil || (ctx.Err() == nil && !inDoubt) {
 		return err
 	}
 	if wroteNothing(ctx) {

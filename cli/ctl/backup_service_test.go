@@ -15,7 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/services/backup"
@@ -161,7 +161,7 @@ func TestLargestValueIsRestored(t *testing.T) {
 		require.NoError(t, err)
 		txn.SetEnable1PC(true)
 		require.NoError(t, txn.Set([]byte("a/3"), slices.Repeat([]byte("x"), size)))
-		if err := txn.Commit(t.Context()); !rawclient.ExceedsLimit(err) {
+		if err := txn.Commit(t.Context()); !kvclient.ExceedsLimit(err) {
 			require.NoError(t, err)
 			break
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/cli/rowfile"
-	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/internal/form"
 )
 
@@ -107,14 +107,14 @@ func (b *batcher) flush(ctx context.Context) error {
 		return nil
 	}
 	live, size := unexpired(b.batch, time.Now())
-	err := rawclient.InHalves(0, len(live), func(from, to int) error {
+	err := kvclient.InHalves(0, len(live), func(from, to int) error {
 		if from == to {
 			return nil
 		}
 		if !b.limits.txn {
 			return b.attempt(ctx, live[from:to])
 		}
-		return rawclient.AtRate(ctx, func(ctx context.Context) error { return b.attempt(ctx, live[from:to]) })
+		return kvclient.AtRate(ctx, func(ctx context.Context) error { return b.attempt(ctx, live[from:to]) })
 	})
 	if err != nil && b.dryRun {
 		return fmt.Errorf("%w; %s", err, b.progress())

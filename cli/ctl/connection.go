@@ -1,19 +1,16 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
-	stderrors "errors"
 	"strings"
 	"time"
 
-	"github.com/pingcap/errors"
-	"github.com/tikv/client-go/v2/rawkv"
-
 	"github.com/shoal-kv/shoal/client"
+	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/kvclient"
-	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/proto/registration"
-	pdgrpc "github.com/shoal-kv/shoal/scheduler/client"
 )
 
 // connection is the client of one command, or of all commands of a shell.
@@ -22,11 +19,9 @@ type connection struct {
 	keep bool
 
 	// At most one client is open: raw for raw keys, or txn for transactions.
-	raw     *rawkv.Client
-	txn     *kvclient.Client
-	data    registration.Data // empty while the cluster is unused, so that its kind may change
-	cluster string            // the result of options.cluster when the client was opened
-	verbose bool
+	raw, txn *kvclient.Client
+	data     registration.Data // empty while the cluster is unused, so that its kind may change
+	cluster  string            // the result of options.cluster when the client was opened
 
 	// reached is the Cluster that the open client uses. The command that opened the client normally closes the
 	// Cluster. If the client outlives that command, leave sets ownsReached, and closeWithin closes the Cluster.
@@ -48,16 +43,20 @@ func (o *options) connected(ctx context.Context, chosen keySet, action func(c *c
 }
 
 func (c *connection) open(ctx context.Context, o *options, chosen keySet) (err error) {
-	if c.cluster != o.cluster() || c.verbose != o.verbose {
+	if c.cluster != o.cluster() {
 		c.close()
 	}
-	c.cluster, c.verbose = o.cluster(), o.verbose
+	c.cluster = o.cluster()
 	if o.keyspace != "" {
 		txn, err := o.keyspaceUsesTxn(ctx, o.keyspace, chosen)
 		if err != nil {
 			return err
 		}
-		return c.openClient(ctx, o, txn)
+		if err = c.openClient(ctx, o, txn); errcode.Of(err) == errcode.NoKeyspace {
+			_, refusal := o.recordedKeys(ctx, o.keyspace) // it names the flag, and omits the protocol's words
+			return cmp.Or(refusal, err)
+		}
+		return err
 	}
 	held := c.data
 	if held == "" {
@@ -81,35 +80,21 @@ func (c *connection) openClient(ctx context.Context, o *options, txn bool) error
 	case txn && c.txn == nil:
 		c.close()
 		c.reached = cluster
-		c.txn, err = openTxnClient(ctx, cluster, o.keyspace)
+		c.txn, err = openKeys(ctx, cluster, o.keyspace, txnKeys)
 	case !txn && c.raw == nil:
 		c.close()
 		c.reached = cluster
-		c.raw, err = openRawClient(ctx, cluster, o.keyspace)
+		c.raw, err = openKeys(ctx, cluster, o.keyspace, rawKeys)
 	}
 	return err
 }
 
-// openRawClient opens TiKV's client for raw keys. It first looks the keyspace up, because that client leaves
-// its connections open if the scheduler refuses the keyspace.
-func openRawClient(ctx context.Context, cluster *client.Cluster, keyspace string) (*rawkv.Client, error) {
-	if keyspace == "" {
-		return rawclient.Raw(ctx, cluster, "")
-	}
-	if err := cluster.Check(ctx); err != nil {
-		return nil, err
-	}
-	scheduler, err := cluster.Scheduler(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if _, err := scheduler.Keyspace(ctx, keyspace); err != nil {
-		if refusal := new(pdgrpc.Error); stderrors.As(err, &refusal) {
-			err = errors.New(refusal.Message) // without the name of its type in the protocol
-		}
-		return nil, errors.Annotatef(err, "cannot use --keyspace %q", keyspace)
-	}
-	return rawclient.Raw(ctx, cluster, keyspace)
+// openKeys opens a client that records the stores' refusals.
+func openKeys(ctx context.Context, cluster *client.Cluster, keyspace string, set keySet) (*kvclient.Client, error) {
+	return kvclient.Open(ctx, cluster, kvclient.Options{
+		Keyspace: keyspace, Raw: set == rawKeys, UnlimitedReads: true, Grace: time.Second,
+		Wrap: func(env keyclient.Env) keyclient.Env { return notingEnv{env} },
+	})
 }
 
 // cluster identifies the cluster, the certificates for it, and the keyspace.
@@ -133,7 +118,7 @@ func (c *connection) closeWithin(ctx context.Context) {
 		c.txn.Close(ctx)
 	}
 	if c.raw != nil {
-		_ = c.raw.Close()
+		c.raw.Close(ctx)
 	}
 	if c.ownsReached {
 		c.reached.Close()

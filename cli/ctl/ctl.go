@@ -1,9 +1,8 @@
 // Package ctl (internal) implements `shoal ctl`, which shows and changes a cluster and its data.
 //
-// Commands on data use the public client library, so that ctl sees what clients see. All other commands use
-// the scheduler's HTTP API (act.go), with one or two files per group of commands. Answers are tables
-// (table.go), or JSON with -o json. An error says what to do next (advice.go), and Tab completes commands and
-// arguments (complete.go).
+// Commands on data use Shoal's own client (connection.go). All other commands use the scheduler's HTTP API
+// (act.go), with one or two files per group of commands. Answers are tables (table.go), or JSON with -o json.
+// An error says what to do next (advice.go), and Tab completes commands and arguments (complete.go).
 //
 // The command line and `shoal ctl shell` use the same tree of commands. The command line builds it once, and
 // every command opens its own connection. The shell builds it for every line, and the lines share a
@@ -107,7 +106,7 @@ environment variable ` + endpointsVariable + `, or where "shoal playground" has 
 	pdapi.AddSecurityFlags(f, &opts.files)
 	f.VarP(&opts.output, "output", "o", "how to answer: table or json")
 	f.DurationVar(&opts.timeout, "timeout", opts.timeout, "how long to wait for an answer")
-	f.BoolVarP(&opts.verbose, "verbose", "v", opts.verbose, "show what the client library logs")
+	f.BoolVarP(&opts.verbose, "verbose", "v", opts.verbose, "show errors in full, with the messages of libraries")
 	cmd.AddCommand(
 		healthCommand(opts), pingCommand(opts), kvCommand(opts), mvccCommand(opts), txnCommand(opts), storeCommand(opts),
 		regionCommand(opts),
@@ -143,7 +142,7 @@ func (o *options) wrapCommands(cmd *cobra.Command) {
 // reach returns the command's connection to the cluster.
 func (o *options) reach() (_ *client.Cluster, err error) {
 	if o.reached == nil {
-		o.reached, err = client.New(client.Options{PD: o.pd, Files: o.files, Verbose: o.verbose})
+		o.reached, err = client.New(client.Options{PD: o.pd, Files: o.files})
 	}
 	return o.reached, err
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // fullDiskTimeout is how long a put is repeated on full disks. That is enough for the leaders of a full
-// store to move to stores with room. The client library would repeat it until the timeout.
+// store to move to stores with room. Otherwise the put would be repeated until the timeout.
 const fullDiskTimeout = time.Second
 
 var errStaysFull = errors.NewNoStackError("the disks stay full")

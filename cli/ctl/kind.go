@@ -11,7 +11,6 @@ import (
 
 	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/kvclient"
-	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -158,22 +157,28 @@ func (o *options) scheduler(ctx context.Context) (*pdgrpc.Client, error) {
 	return cluster.Scheduler(ctx)
 }
 
+// recordedKeys returns the default keys that a keyspace has recorded, or why the keyspace cannot be used.
+func (o *options) recordedKeys(ctx context.Context, name string) (keySet, error) {
+	scheduler, err := o.scheduler(ctx)
+	if err != nil {
+		return "", err
+	}
+	k, err := scheduler.Keyspace(ctx, name)
+	if refusal := new(pdgrpc.Error); stderrors.As(err, &refusal) {
+		return "", errors.Errorf("cannot use --keyspace %q: %s", name, refusal.Message)
+	}
+	return keySet(k.GetConfig()[defaultKeys]), err
+}
+
 // keyspaceUsesTxn is usesTxn for a keyspace. It needs no more rights than the keyspace's clients have.
 func (o *options) keyspaceUsesTxn(ctx context.Context, name string, chosen keySet) (bool, error) {
 	if chosen.named() {
 		return chosen == txnKeys, nil
 	}
-	scheduler, err := o.scheduler(ctx)
+	recorded, err := o.recordedKeys(ctx, name)
 	if err != nil {
 		return false, err
 	}
-	k, err := scheduler.Keyspace(ctx, name)
-	if refusal := new(pdgrpc.Error); stderrors.As(err, &refusal) {
-		return false, errors.Errorf("cannot use --keyspace %q: %s", name, refusal.Message)
-	} else if err != nil {
-		return false, err
-	}
-	recorded := keySet(k.Config[defaultKeys])
 	if recorded.named() {
 		return recorded == txnKeys, nil
 	}
@@ -237,7 +242,7 @@ func hasKeys(ctx context.Context, cluster *client.Cluster, keyspace string, set 
 		return false, err
 	}
 	defer c.Close(ctx)
-	err = rawclient.AtRate(ctx, func(ctx context.Context) error {
+	err = kvclient.AtRate(ctx, func(ctx context.Context) error {
 		s, err := c.Snapshot(ctx, kvclient.Level{})
 		for q := (kvclient.Scan{KeysOnly: c.Raw()}); err == nil; {
 			var rows []kvclient.Row

@@ -169,7 +169,7 @@ func (k *kv) withKV(ctx context.Context, action func(r records) error) error {
 	return k.connected(ctx, k.choice(), func(c *connection) error {
 		switch k.txn = c.txn != nil; {
 		case !k.txn:
-			return action(rawRecords{c.raw.SetColumnFamily(k.cf)})
+			return action(rawRecords{c.raw.Keys().InFamily(k.cf), k.timeout})
 		case k.cf != "":
 			return errors.New("--cf is for raw keys, and not for transactions: " + k.ctl("mvcc KEY") +
 				" shows what is in their column families")

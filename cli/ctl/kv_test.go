@@ -14,15 +14,23 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pingcap/log"
 	"github.com/stretchr/testify/require"
 	"github.com/tikv/client-go/v2/config"
 	"github.com/tikv/client-go/v2/rawkv"
+	"go.uber.org/zap"
 	"pgregory.net/rapid"
 
 	"github.com/shoal-kv/shoal/cli/rowfile"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/shoaltest"
+	"github.com/shoal-kv/shoal/test/testkit/connect"
 )
+
+func init() {
+	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{Level: zap.NewAtomicLevel()}) // client-go's logger is global
+}
 
 // TestKV runs the commands against a cluster.
 func TestKV(t *testing.T) {
@@ -75,6 +83,10 @@ func (c kvCluster) forms(t *testing.T) {
 	require.ErrorContains(t, err, "KEY is empty")
 	_, err = runWith("", "kv", "put", strings.Repeat("k", 9000), "v")
 	require.ErrorContains(t, err, "max key size exceeded, size: 9000, limit: 8192 (storage.max-key-size)")
+	_, err = runWith(strings.Repeat("v", rpc.MaxMessage), "kv", "put", "k", "-")
+	require.ErrorContains(t, err, "max entry size exceeded")
+	_, err = runWith("", "kv", "get", "k", "--keyspace", "none", "--txn=false")
+	require.ErrorContains(t, err, `cannot use --keyspace "none": keyspace does not exist: this cluster has none`)
 }
 
 func (c kvCluster) rawValues(t *testing.T) {
@@ -143,7 +155,10 @@ func (c kvCluster) scan(t *testing.T) {
 		keys = append(keys, fmt.Appendf(nil, "scan/large/%02d", i))
 		require.NoError(t, c.client.Put(t.Context(), keys[small+i], large))
 	}
-	p := pages{records: rawRecords{c.client}, Range: keyrange.Prefix([]byte("scan/"))}
+	own, err := openKeys(t.Context(), connect.To(t, os.Getenv(endpointsVariable)), "", rawKeys)
+	require.NoError(t, err)
+	defer own.Close(t.Context())
+	p := pages{records: rawRecords{keys: own.Keys()}, Range: keyrange.Prefix([]byte("scan/"))}
 	most, rows := 0, 0
 	for !p.done {
 		k, _, err := p.next(t.Context(), longestPage)
@@ -368,7 +383,7 @@ func oneConnection(t *testing.T, pd string) {
 	require.Nil(t, shared.connection.raw)
 	require.NoError(t, line("kv", "get", "one/a"))
 	second := shared.connection.raw
-	require.NoError(t, line("kv", "get", "one/a", "--verbose"))
+	require.NoError(t, line("kv", "get", "one/a", "--pd", pd+","+pd))
 	require.NotSame(t, second, shared.connection.raw)
 }
 
@@ -377,6 +392,7 @@ func oneConnection(t *testing.T, pd string) {
 func (c kvCluster) nobodyAnswers(t *testing.T) {
 	timesOut(t, "", "kv get k", "no answer within TIMEOUT; `shoal ctl --pd ")
 	timesOut(t, "", "kv put k v", "the write may have happened or not")
+	timesOut(t, "", "kv del --prefix k", "no answer within TIMEOUT", "some of the keys may be deleted")
 	timesOut(t, "key,value\nk,v\n", "kv import - --format csv",
 		"no row is written, rows 1 to 1 (from line 2 on) may be or not")
 	timesOut(t, "", "kv export - --format csv --start k", "stopped after 0 rows, before key 'k'")

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 
+	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 
@@ -47,6 +48,35 @@ func (p *pages) next(ctx context.Context, limit int) (keys, values [][]byte, err
 		p.Start = keys[len(keys)-1]
 		if !p.reverse {
 			p.Start = append(bytes.Clone(p.Start), 0)
+		}
+	}
+	return keys, values, nil
+}
+
+// ascending returns the keys that remain, with the lower bound as Start.
+func (p *pages) ascending() keyrange.Range {
+	if p.reverse {
+		return keyrange.Range{Start: p.End, End: p.Start}
+	}
+	return p.Range
+}
+
+// walk returns the first rows of some ranges, which are in the order of the pages.
+func (p *pages) walk(ctx context.Context, c *keyclient.Client, s keyclient.Snapshot, rows int, parts ...keyrange.Range,
+) (keys, values [][]byte, err error) {
+	scan := keyclient.Scan{Reverse: p.reverse, KeysOnly: p.keysOnly, Steps: keyclient.Steps{First: rows}}
+	for _, scan.Range = range parts {
+		if scan.Limit = rows - len(keys); scan.Limit == 0 {
+			break
+		}
+		err := c.Walk(ctx, s, scan, func(step []keyclient.Row) (bool, error) {
+			for _, row := range step {
+				keys, values = append(keys, row.Key), append(values, row.Value)
+			}
+			return true, nil
+		})
+		if err != nil {
+			return nil, nil, withoutAdvice(ctx, err)
 		}
 	}
 	return keys, values, nil

@@ -2,17 +2,19 @@ package ctl
 
 import (
 	"context"
+	"errors"
 	"math"
 	"slices"
 	"time"
 
-	"github.com/tikv/client-go/v2/rawkv"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/shoal-kv/shoal/cli/rowfile"
-	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/client/keyclient"
+	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/wait"
 )
 
 // records are the keys and values of a cluster: raw ones, or those of transactions (records_txn.go).
@@ -37,48 +39,73 @@ type records interface {
 
 // rawRecords accesses raw keys. Its requests are independent of each other. It never repeats a write that may
 // have arrived.
-type rawRecords struct{ *rawkv.Client }
-
-func (r rawRecords) get(ctx context.Context, key []byte) ([]byte, error) { return r.Get(ctx, key) }
-
-func (r rawRecords) page(ctx context.Context, of *pages, rows int) (keys, values [][]byte, err error) {
-	var opts []rawkv.RawOption
-	if of.keysOnly {
-		opts = append(opts, rawkv.ScanKeyOnly())
-	}
-	if of.reverse {
-		return r.ReverseScan(ctx, of.Start, of.End, rows, opts...)
-	}
-	return r.Scan(ctx, of.Start, of.End, rows, opts...)
+type rawRecords struct {
+	keys *keyclient.Client
+	// timeout limits the deletion of a range in each region.
+	timeout time.Duration
 }
 
+func (r rawRecords) get(ctx context.Context, key []byte) ([]byte, error) {
+	value, err := r.keys.RawGet(ctx, key)
+	return value, withoutAdvice(ctx, err)
+}
+
+func (r rawRecords) page(ctx context.Context, of *pages, rows int) (keys, values [][]byte, err error) {
+	return of.walk(ctx, r.keys, keyclient.Snapshot{}, rows, of.ascending())
+}
+
+// rawOutcome is withoutAdvice for a raw write. It also records whether the write may have changed a key.
+func rawOutcome(ctx context.Context, err error) error {
+	if err == nil || errcode.Of(err) == errcode.Undetermined {
+		noteWrite(ctx)
+	}
+	if errors.Is(err, keyclient.ErrAnswerLost) {
+		err = errcode.Errorf(errcode.Undetermined, "%v", errors.Unwrap(err))
+	}
+	return withoutAdvice(ctx, err)
+}
+
+// put waits while the disks are full.
 func (r rawRecords) put(ctx context.Context, key, value []byte, ttl uint64) error {
-	return rawclient.Once(ctx, func(ctx context.Context) error { return r.PutWithTTL(ctx, key, value, ttl) })
+	row := keyclient.Row{Key: key, Value: append([]byte{}, value...)} // a nil value would delete the key
+	for {
+		err := r.keys.RawWrite(ctx, row, nil, ttl)
+		if !errors.Is(err, keyclient.ErrDisksFull) || !wait.Sleep(ctx, retryPause) {
+			return rawOutcome(ctx, err)
+		}
+	}
 }
 
 func (r rawRecords) putAll(ctx context.Context, rows []rowfile.Row) error {
-	keys, values, ttls := make([][]byte, len(rows)), make([][]byte, len(rows)), make([]uint64, len(rows))
+	puts := make([]keyclient.RawPut, len(rows))
 	for i, row := range rows {
-		if keys[i], values[i] = row.Key, row.Value; !row.Expires.IsZero() {
-			ttls[i] = uint64(max(1, time.Until(row.Expires).Round(time.Second)/time.Second))
+		if puts[i].Key, puts[i].Value = row.Key, row.Value; !row.Expires.IsZero() {
+			puts[i].TTL = uint64(max(1, time.Until(row.Expires).Round(time.Second)/time.Second))
 		}
 	}
-	if slices.Max(ttls) == 0 {
-		ttls = nil
-	}
-	return rawclient.Once(ctx, func(ctx context.Context) error { return r.BatchPutWithTTL(ctx, keys, values, ttls) })
+	return rawOutcome(ctx, r.keys.RawPutAll(ctx, puts))
 }
 
 func (r rawRecords) del(ctx context.Context, keys [][]byte) error {
-	return rawclient.Once(ctx, func(ctx context.Context) error { return r.BatchDelete(ctx, keys) })
+	return rawOutcome(ctx, r.keys.RawDeleteAll(ctx, keys))
 }
 
-func (r rawRecords) delRange(ctx context.Context, of keyrange.Range) error {
-	return rawclient.Once(ctx, func(ctx context.Context) error { return r.DeleteRange(ctx, of.Start, of.End) })
+func (r rawRecords) delRange(ctx context.Context, of keyrange.Range) (err error) {
+	for ended := false; !ended && err == nil; {
+		limited, cancel := context.WithTimeout(ctx, r.timeout)
+		of, ended, err = r.keys.RawDeleteRange(limited, of)
+		err = rawOutcome(limited, err)
+		cancel()
+	}
+	return err
 }
 
 func (r rawRecords) ttl(ctx context.Context, key []byte) (*uint64, error) {
-	return r.GetKeyTTL(ctx, key)
+	ttl, found, err := r.keys.RawTTL(ctx, key)
+	if err != nil || !found {
+		return nil, withoutAdvice(ctx, err)
+	}
+	return &ttl, nil
 }
 
 // mayExpire asks for a TTL, because a cluster of TiKV shows its setting in no other way.
@@ -100,7 +127,7 @@ func (r rawRecords) withDeadlines(ctx context.Context, rows []rowfile.Row) ([]ro
 	for i := range rows {
 		asking.Go(func() error {
 			var ttl *uint64
-			err := rawclient.AtRate(ctx, func(ctx context.Context) (err error) {
+			err := kvclient.AtRate(ctx, func(ctx context.Context) (err error) {
 				ttl, err = r.ttl(ctx, rows[i].Key)
 				return err
 			})

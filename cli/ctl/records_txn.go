@@ -9,11 +9,9 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/cli/rowfile"
-	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/lease"
-	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/timestamp"
@@ -22,21 +20,13 @@ import (
 	"github.com/shoal-kv/shoal/rpc"
 )
 
-// openTxnClient opens Shoal's own client, for the keys of transactions.
-func openTxnClient(ctx context.Context, cluster *client.Cluster, keyspace string) (*kvclient.Client, error) {
-	return kvclient.Open(ctx, cluster, kvclient.Options{
-		Keyspace: keyspace, UnlimitedReads: true, Grace: time.Second,
-		Wrap: func(env keyclient.Env) keyclient.Env { return notingEnv{env} },
-	})
-}
-
 // withoutAdvice replaces the client's error at the end of ctx, because options.explain adds the stores'
-// reason and the advice. A refusal because of a rate stays, so that the caller can try again.
+// reason and the advice.
 func withoutAdvice(ctx context.Context, err error) error {
-	if err != nil && errcode.Of(err) != errcode.Throttled {
-		return cmp.Or(ctx.Err(), err)
+	if err == nil {
+		return nil
 	}
-	return err
+	return cmp.Or(ctx.Err(), err)
 }
 
 // txnRecords accesses the keys of transactions for one command. All reads of the command see one snapshot,
@@ -91,31 +81,13 @@ func (t *txnRecords) page(ctx context.Context, of *pages, rows int) (keys, value
 	if err != nil {
 		return nil, nil, err
 	}
-	scan := keyclient.Scan{Reverse: of.reverse, KeysOnly: of.keysOnly, Steps: keyclient.Steps{First: rows}}
-	for _, scan.Range = range visibleParts(of) {
-		if scan.Limit = rows - len(keys); scan.Limit == 0 {
-			break
-		}
-		err := t.kv.Keys().Walk(ctx, s, scan, func(step []keyclient.Row) (bool, error) {
-			for _, row := range step {
-				keys, values = append(keys, row.Key), append(values, row.Value)
-			}
-			return true, nil
-		})
-		if err != nil {
-			return nil, nil, withoutAdvice(ctx, err)
-		}
-	}
-	return keys, values, nil
+	return of.walk(ctx, t.kv.Keys(), s, rows, visibleParts(of)...)
 }
 
 // visibleParts returns the ranges that remain to be read, in order. The HTTP gateway's receipts are not the
 // user's data, so a command shows them only if its range begins among them.
 func visibleParts(of *pages) []keyrange.Range {
-	r := of.Range
-	if of.reverse {
-		r.Start, r.End = r.End, r.Start
-	}
+	r := of.ascending()
 	if of.receipts || kvclient.IsReceipt(of.Start) {
 		return []keyrange.Range{r}
 	}
@@ -214,21 +186,21 @@ func (t *txnRecords) del(ctx context.Context, keys [][]byte) error {
 func (t *txnRecords) delRange(ctx context.Context, r keyrange.Range) error {
 	for p := (pages{records: t, Range: r, keysOnly: true, receipts: true}); !p.done; {
 		var keys [][]byte
-		err := rawclient.AtRate(ctx, func(ctx context.Context) (err error) {
+		err := kvclient.AtRate(ctx, func(ctx context.Context) (err error) {
 			keys, _, err = p.next(ctx, longestPage)
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		if err := rawclient.AtRate(ctx, func(ctx context.Context) error { return t.del(ctx, keys) }); err != nil {
+		if err := kvclient.AtRate(ctx, func(ctx context.Context) error { return t.del(ctx, keys) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// retryPause is the pause before a commit begins again.
+// retryPause is the pause before a write begins again.
 const retryPause = 50 * time.Millisecond
 
 // commit applies writes in one transaction; of several writes to one key, the last one remains. The writes
@@ -246,6 +218,9 @@ func (t *txnRecords) commit(ctx context.Context, writes []keyclient.Write, expir
 		_, err := txn.Commit(ctx, repeated)
 		if err == nil && len(writes) > 0 || errcode.Of(err) == errcode.Undetermined {
 			noteWrite(ctx)
+		}
+		if errcode.Of(err) == errcode.Throttled { // kvclient.AtRate needs the code also after a timeout
+			return err
 		}
 		again := errcode.RolledBack(err) || errcode.Of(err) == errcode.Full && refusedByFullDisks(ctx)
 		if !again || !wait.Sleep(ctx, retryPause) {

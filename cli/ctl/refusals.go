@@ -10,18 +10,15 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/errorpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
-	"github.com/tikv/client-go/v2/tikvrpc"
-	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
 
 	"github.com/shoal-kv/shoal/client/keyclient"
-	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
-// refusals records how the stores last refused a request of a command. The client library repeats refused
-// requests, and its error after a timeout does not contain the reason.
+// refusals records how the stores last refused a request of a command. The client repeats refused requests,
+// and the command's error after a timeout names the reason.
 type refusals struct {
 	mu   sync.Mutex
 	last refusedRequest
@@ -44,10 +41,9 @@ type refusedRequest struct {
 // refusalsKey is the key of a context's refusals.
 type refusalsKey struct{}
 
-// rememberRefusals returns a context for requests of the client library.
+// rememberRefusals returns a context in which notingEnv records refusals.
 func rememberRefusals(ctx context.Context) context.Context {
-	r := new(refusals)
-	return context.WithValue(interceptor.WithRPCInterceptor(ctx, r), refusalsKey{}, r)
+	return context.WithValue(ctx, refusalsKey{}, new(refusals))
 }
 
 // withRefusals calls use with the refusals of ctx, if it has any, while it holds their mutex.
@@ -59,12 +55,12 @@ func withRefusals(ctx context.Context, use func(r *refusals)) {
 	}
 }
 
-// noteRefusal records the refusal of a request that the command sends without a client library.
+// noteRefusal records the refusal of a request that the command sends without its client.
 func noteRefusal(ctx context.Context, why error) {
 	withRefusals(ctx, func(r *refusals) { r.last = refusedRequest{why: why.Error()} })
 }
 
-// noteWrite records that a transaction has committed, or may have.
+// noteWrite records that a write has taken effect, or may have.
 func noteWrite(ctx context.Context) { withRefusals(ctx, func(r *refusals) { r.written = true }) }
 
 // lastRefusal returns the reason for the last refusal within ctx, or "" if the request has succeeded since.
@@ -85,7 +81,7 @@ func wroteNothing(ctx context.Context) (nothing bool) {
 	return nothing
 }
 
-// notingEnv records the refusals of the requests of Shoal's own client.
+// notingEnv records the refusals of a client's requests.
 type notingEnv struct{ keyclient.Env }
 
 // Timestamp implements keyclient.Env.
@@ -105,28 +101,6 @@ func (e notingEnv) Exchange(ctx context.Context, calls []keyclient.Call) {
 			}
 		}
 	})
-}
-
-var _ interceptor.RPCInterceptor = (*refusals)(nil)
-
-// Name implements interceptor.RPCInterceptor.
-func (r *refusals) Name() string { return "refusals" }
-
-// Wrap implements interceptor.RPCInterceptor.
-func (r *refusals) Wrap(next interceptor.RPCInterceptorFunc) interceptor.RPCInterceptorFunc {
-	return func(target string, req *tikvrpc.Request) (*tikvrpc.Response, error) {
-		res, err := next(target, req)
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		mayHaveWritten := err != nil
-		if err == nil {
-			refused, _ := res.GetRegionError() // fails only for responses that have none
-			r.note(req.Req, req.RegionId, res.Resp, refused)
-			mayHaveWritten = refused == nil || refused.StaleCommand != nil
-		}
-		r.written = r.written || mayHaveWritten && req.Type == rawclient.Request
-		return res, err
-	}
 }
 
 func (r *refusals) noteTimestamp(ts uint64) {

@@ -11,25 +11,33 @@ import (
 	"github.com/pingcap/kvproto/pkg/errorpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/stretchr/testify/require"
-	"github.com/tikv/client-go/v2/tikvrpc"
-	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
 
-	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/internal/timestamp"
 )
+
+// answeredEnv is an Env whose calls already have their responses.
+type answeredEnv struct{ keyclient.Env }
+
+func (answeredEnv) Exchange(context.Context, []keyclient.Call) {}
+
+// answerPut records a store's answer to a raw put.
+func answerPut(ctx context.Context, region uint64, refused *errorpb.Error) {
+	notingEnv{answeredEnv{}}.Exchange(ctx, []keyclient.Call{{
+		Request:  &kvrpcpb.RawPutRequest{Context: &kvrpcpb.Context{RegionId: region}},
+		Response: &kvrpcpb.RawPutResponse{RegionError: refused},
+	}})
+	if refused == nil {
+		_ = rawOutcome(ctx, nil)
+	}
+}
 
 // After a timeout, the error contains the reason of the last refusal, unless the request has succeeded since.
 func TestATimeoutNamesTheLastRefusal(t *testing.T) {
 	ctx, cancel := context.WithTimeout(rememberRefusals(t.Context()), 0)
 	defer cancel()
 	o := &options{pd: "a:1"}
-	answer := func(region uint64, refused *errorpb.Error) {
-		send := interceptor.GetRPCInterceptorFromCtx(ctx).Wrap(func(string, *tikvrpc.Request) (*tikvrpc.Response, error) {
-			return &tikvrpc.Response{Resp: &kvrpcpb.RawPutResponse{RegionError: refused}}, nil
-		})
-		_, err := send("b:2", tikvrpc.NewRequest(rawclient.Request, &kvrpcpb.RawPutRequest{}, kvrpcpb.Context{RegionId: region}))
-		require.NoError(t, err)
-	}
+	answer := func(region uint64, refused *errorpb.Error) { answerPut(ctx, region, refused) }
 	require.ErrorContains(t, o.explain(ctx, context.DeadlineExceeded), "no answer within")
 	answer(7, &errorpb.Error{Message: "region 7: the disk is full on store 1"})
 	require.ErrorContains(t, undetermined(ctx, context.DeadlineExceeded), "nothing was written")

@@ -103,7 +103,7 @@ func (c txnCluster) write(t require.TestingT, pairs map[string]string) {
 // repeatsAndKeeps checks a write that conflicts with another transaction, and a snapshot that is needed for a
 // long time.
 func (c txnCluster) repeatsAndKeeps(t *testing.T) {
-	own, err := openTxnClient(t.Context(), connect.To(t, os.Getenv(endpointsVariable)), "")
+	own, err := openKeys(t.Context(), connect.To(t, os.Getenv(endpointsVariable)), "", txnKeys)
 	require.NoError(t, err)
 	defer own.Close(t.Context())
 	r, again := txnRecords{kv: own}, []byte("again")

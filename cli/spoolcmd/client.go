@@ -24,8 +24,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/cli/rowfile"
+	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/pdapi"
-	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/spool"
@@ -404,7 +404,7 @@ func rowsOf(ctx context.Context, r rowfile.Reader) <-chan read {
 // post writes lines of NDJSON, in several requests if the stores refuse their size, and counts them.
 func (w *writer) post(ctx context.Context, body []byte, total *sent) error {
 	lines := slices.Collect(bytes.Lines(body))
-	return rawclient.InHalves(0, len(lines), func(from, to int) error {
+	return kvclient.InHalves(0, len(lines), func(from, to int) error {
 		var res result
 		part := bytes.NewReader(slices.Concat(lines[from:to]...))
 		if err := w.call(ctx, http.MethodPost, "/write?consistency="+w.consistency, part, &res); err != nil {

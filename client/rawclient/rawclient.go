@@ -1,6 +1,6 @@
-// Package rawclient (internal) opens TiKV's clients on a client.Cluster: Raw for raw keys, and Txn for
-// transactions. It first checks quickly whether the cluster answers, so that an error appears at once and not
-// after the client's long timeout. It also silences the client's global logger.
+// Package rawclient (internal) opens TiKV's clients on a client.Cluster, for the spool, benchmarks and tests:
+// Raw for raw keys, and Txn for transactions. It first checks quickly whether the cluster answers, so that an
+// error appears at once and not after the client's long timeout. It also silences the client's global logger.
 package rawclient
 
 import (
@@ -11,17 +11,11 @@ import (
 	"github.com/pingcap/kvproto/pkg/keyspacepb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	textlog "github.com/pingcap/log"
-	"github.com/tikv/client-go/v2/config"
 	"github.com/tikv/client-go/v2/rawkv"
 	"github.com/tikv/client-go/v2/tikv"
-	"github.com/tikv/client-go/v2/tikvrpc"
-	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
 	"github.com/tikv/client-go/v2/txnkv"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/peer"
-	"google.golang.org/grpc/status"
 
 	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/log"
@@ -29,18 +23,14 @@ import (
 )
 
 // Raw opens a client for the raw keys of a keyspace, or for those of API version 1 if the name is empty. ctx
-// limits only the opening. If ctx has an interceptor of client-go, the client calls the interceptors in the
-// contexts of its requests.
+// limits only the opening.
 //
 // The client's writes are atomic with compare-and-swaps. A plain write could land between the comparison and
 // the write of another client's swap, and would be lost although it was acknowledged.
 func Raw(ctx context.Context, c *client.Cluster, keyspace string) (raw *rawkv.Client, err error) {
-	if interceptor.GetRPCInterceptorFromCtx(ctx) != nil { // requests in batches have no context
-		config.UpdateGlobal(func(c *config.Config) { c.TiKVClient.MaxBatchSize = 0 })
-	}
 	opts := []rawkv.ClientOpt{
 		rawkv.WithPDOptions(pdOptions(c)...),
-		rawkv.WithGRPCDialOptions(append(c.Security().LibraryOptions(), grpc.WithChainUnaryInterceptor(intercept))...),
+		rawkv.WithGRPCDialOptions(c.Security().LibraryOptions()...),
 	}
 	if keyspace != "" {
 		opts = append(opts, rawkv.WithAPIVersion(kvrpcpb.APIVersion_V2), rawkv.WithKeyspace(keyspace))
@@ -114,30 +104,6 @@ func alone[T any](ctx context.Context, open func(context.Context, *client.Cluste
 	}
 	defer c.Close() // TiKV's clients have their own connections
 	return open(ctx, c, keyspace)
-}
-
-// Request is the type of all requests of a client for raw keys, for interceptors.
-const Request tikvrpc.CmdType = 0
-
-// intercept calls the interceptor of a request's context. The library does that only for transactions.
-func intercept(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker,
-	opts ...grpc.CallOption,
-) error {
-	interceptor := interceptor.GetRPCInterceptorFromCtx(ctx)
-	to, ok := req.(interface{ GetContext() *kvrpcpb.Context })
-	if interceptor == nil || !ok {
-		return invoke(ctx, method, req, reply, conn, opts...)
-	}
-	if err := ctx.Err(); err != nil { // the request is not sent, so it must not count as one without an answer
-		return status.FromContextError(err).Err()
-	}
-	_, err := interceptor.Wrap(func(string, *tikvrpc.Request) (*tikvrpc.Response, error) {
-		var reached peer.Peer // gRPC sets it only if the request had a connection
-		err := invoke(ctx, method, req, reply, conn, append(opts, grpc.Peer(&reached))...)
-		stopInDoubt(ctx, reached.Addr != nil, reply, err)
-		return &tikvrpc.Response{Resp: reply}, err
-	})(conn.Target(), tikvrpc.NewRequest(Request, req, kvrpcpb.Context{RegionId: to.GetContext().GetRegionId()}))
-	return err
 }
 
 // setClientLog silences the client's global logger, or replaces it by one of package log.

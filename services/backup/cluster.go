@@ -23,7 +23,6 @@ import (
 	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/pdapi"
-	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 	"github.com/shoal-kv/shoal/proto/keyspace"
@@ -152,7 +151,7 @@ func (c *Cluster) scan(ctx context.Context, keyspace string, keys keyrange.Range
 
 // atRate makes a read as soon as the rates of its keyspace allow that.
 func atRate(ctx context.Context, read func(context.Context) error) error {
-	return rawclient.AtRate(ctx, func(ctx context.Context) error {
+	return kvclient.AtRate(ctx, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, retryTimeout)
 		defer cancel()
 		return read(ctx)

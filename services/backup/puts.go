@@ -8,12 +8,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tikv/client-go/v2/rawkv"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/kvclient"
-	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -44,7 +42,7 @@ func (b *batch) add(r Row) {
 
 // inHalves writes the batch, in parts if the stores refuse its size.
 func (b *batch) inHalves(write func(*batch) error) error {
-	return rawclient.InHalves(0, len(b.keys), func(from, to int) error {
+	return kvclient.InHalves(0, len(b.keys), func(from, to int) error {
 		part := &batch{keys: b.keys[from:to], values: b.values[from:to]}
 		if b.ttls != nil {
 			part.ttls = b.ttls[from:to]
@@ -67,14 +65,33 @@ func (c *Cluster) ByPuts() Load {
 			defer client.Close(ctx)
 			return inBatches(ctx, p, func(ctx context.Context, b *batch) error { return commit(ctx, client, b) })
 		}
-		client, err := rawclient.Raw(ctx, c.conn, p.Keyspace)
+		client, err := kvclient.Open(ctx, c.conn, kvclient.Options{Keyspace: p.Keyspace, Raw: true})
 		if err != nil {
 			return err
 		}
-		defer client.Close()
-		return inBatches(ctx, p, func(ctx context.Context, b *batch) error {
-			return client.BatchPutWithTTL(ctx, b.keys, b.values, b.ttls, rawkv.SetColumnFamily(p.CF.String()))
-		})
+		defer client.Close(ctx)
+		keys := client.Keys().InFamily(p.CF.String())
+		return inBatches(ctx, p, func(ctx context.Context, b *batch) error { return putRaw(ctx, keys, b) })
+	}
+}
+
+// putRaw writes a batch of raw keys. It repeats the batch after a lost answer, so that a store can restart.
+// That does no harm: raw keys have no log of changes, so a restore writes only one value to each.
+func putRaw(ctx context.Context, keys *keyclient.Client, b *batch) error {
+	ctx, cancel := context.WithTimeout(ctx, b.timeout())
+	defer cancel()
+	rows := make([]keyclient.RawPut, len(b.keys))
+	for i, key := range b.keys {
+		rows[i] = keyclient.RawPut{Key: key, Value: b.values[i], TTL: b.ttls[i]}
+	}
+	for {
+		err := keys.RawPutAll(ctx, rows)
+		if errcode.Of(err) == errcode.Undetermined { // the restore's own error says that it is loaded in part
+			err = errors.Unwrap(err)
+		}
+		if !errors.Is(err, keyclient.ErrAnswerLost) || !wait.Sleep(ctx, firstPause) {
+			return err
+		}
 	}
 }
 
@@ -117,7 +134,7 @@ func commitAgain(ctx context.Context, client *kvclient.Client, b *batch) error {
 	begun := time.Now()
 	for {
 		err := commit(ctx, client, b)
-		if err == nil || ctx.Err() != nil || rawclient.ExceedsLimit(err) || time.Since(begun) > retryTimeout {
+		if err == nil || ctx.Err() != nil || kvclient.ExceedsLimit(err) || time.Since(begun) > retryTimeout {
 			return err
 		}
 		if !wait.Sleep(ctx, longestPause) {
@@ -128,16 +145,21 @@ func commitAgain(ctx context.Context, client *kvclient.Client, b *batch) error {
 
 // commit writes a batch in a transaction, as soon as the rates of its keyspace allow that.
 func commit(ctx context.Context, client *kvclient.Client, b *batch) error {
-	return rawclient.AtRate(ctx, func(ctx context.Context) error { return replace(ctx, client, b) })
+	return kvclient.AtRate(ctx, func(ctx context.Context) error { return replace(ctx, client, b) })
 }
 
-// slowBytesPerSecond is one batch's share of a slow link. It extends the time limit of a large commit.
+// slowBytesPerSecond is one batch's share of a slow link. It extends the time limit of a large batch.
 const slowBytesPerSecond = 16 << 10
+
+// timeout returns the time limit for writing the batch.
+func (b *batch) timeout() time.Duration {
+	return retryTimeout + time.Duration(b.bytes/slowBytesPerSecond)*time.Second
+}
 
 // replace commits a batch, and begins again after a rollback and while the disks are full. The commit fails
 // if a key has changed since it began, so a delayed one cannot overwrite the next round's change.
 func replace(ctx context.Context, client *kvclient.Client, b *batch) error {
-	ctx, cancel := context.WithTimeout(ctx, retryTimeout+time.Duration(b.bytes/slowBytesPerSecond)*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, b.timeout())
 	defer cancel()
 	for repeated := false; ; repeated = true {
 		txn := client.Keys().BeginWith(keyclient.Terms{})

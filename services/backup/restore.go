@@ -11,7 +11,7 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/client/barrier"
-	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/proto/backup"
@@ -438,7 +438,7 @@ func (r *restoring) loadJob(ctx context.Context, j *job) error {
 		switch {
 		case stderrors.As(err, &damaged):
 			return errors.Annotatef(err, "%s is loaded in part, run the command again when the file is replaced by a good copy", j.m.place)
-		case rawclient.ExceedsLimit(err):
+		case kvclient.ExceedsLimit(err):
 			return errors.Annotatef(err, "%s is loaded in part, and its other rows are refused until the stores' limit is higher",
 				j.m.place)
 		case err != nil:
@@ -450,7 +450,7 @@ func (r *restoring) loadJob(ctx context.Context, j *job) error {
 
 // adviseAgain adds to the error of a restore what is loaded, and what lets the restore continue.
 func adviseAgain(err error, loaded string) error {
-	if rawclient.ExceedsLimit(err) {
+	if kvclient.ExceedsLimit(err) {
 		return errors.Annotate(err, loaded+": raise the stores' limit, and run the command again")
 	}
 	return errors.Annotate(err, loaded+": run the command again to continue")

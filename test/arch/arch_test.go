@@ -93,6 +93,8 @@ func TestImportsAreRefused(t *testing.T) {
 		{"a machine and a shell", m + "kv/raftstore/machine/apply", m + "kv/raftstore/transport", "belong to the shells"},
 		{"the client in the product", m + "kv/server", "github.com/tikv/client-go/v2/rawkv", "public client"},
 		{"the client in a command", m + "cli/bench", "github.com/tikv/client-go/v2/rawkv", ""},
+		{"the client in ctl", m + "cli/ctl", "github.com/tikv/client-go/v2/rawkv", "public client"},
+		{"the client in a service", m + "services/backup", m + "client/rawclient", "public client"},
 		{"the control plane's client", m + "scheduler/client", "github.com/tikv/pd/client", "public client"},
 		{"pebble", m + "kv/raftstore/logstore", "github.com/cockroachdb/pebble/v2", "pebble"},
 		{"pebble at home", m + "kv/engine/pebbledb", "github.com/cockroachdb/pebble/v2/vfs", ""},

@@ -114,9 +114,9 @@ var importRules = []importRule{
 		why: "machines decide; files and streams belong to the shells around them",
 	},
 	{
-		what:    []string{"github.com/tikv/client-go", "github.com/tikv/pd/client"},
-		allowed: []string{"client", "services", "spool", "cli/bench", "cli/ctl", "cli/spoolcmd"},
-		why:     "the public client is for commands, the gateway, the spool and tests",
+		what:    []string{"github.com/tikv/client-go", "github.com/tikv/pd/client", "client/rawclient"},
+		allowed: []string{"client/rawclient", "spool", "cli/spoolcmd", "cli/bench"},
+		why:     "the public client is for benchmarks, tests, and the spool, whose Options.Connect returns one",
 	},
 	{
 		what: []string{"github.com/cockroachdb/pebble"}, allowed: []string{"kv/engine/pebbledb"},

@@ -1,4 +1,4 @@
-package rawclient
+package kvclient
 
 import "github.com/shoal-kv/shoal/internal/errcode"
 

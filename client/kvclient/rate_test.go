@@ -1,4 +1,4 @@
-package rawclient
+package kvclient
 
 import (
 	"context"

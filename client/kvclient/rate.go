@@ -1,4 +1,4 @@
-package rawclient
+package kvclient
 
 import (
 	"context"
@@ -9,9 +9,9 @@ import (
 	"github.com/shoal-kv/shoal/internal/wait"
 )
 
-// AtRate repeats a read or a transaction of Shoal's own client for as long as it fails because its keyspace
-// is above a rate, or until ctx ends. To repeat the attempt must do no harm. It is not for a batch of raw
-// keys: stores do not admit that as a whole, so each attempt could spend the rate on the same part.
+// AtRate repeats a read or a transaction for as long as it fails because its keyspace is above a rate, or
+// until ctx ends. To repeat the attempt must do no harm. It is not for a batch of raw keys: stores do not
+// admit that as a whole, so each attempt could spend the rate on the same part.
 //
 // The pauses add up. A commit that one store refuses may cause a debt in another one, and with equal pauses
 // the two could refuse it in turn endlessly.
