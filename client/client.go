@@ -27,9 +27,8 @@ type Options struct {
 	Files rpc.Files
 	// ID is the only cluster to accept. With 0, it is the first one that answers and has a store.
 	ID uint64
-	// Verbose makes TiKV's clients log to standard error. Embedded leaves their global logger alone, because
-	// the process belongs to another program.
-	Verbose, Embedded bool
+	// Verbose makes TiKV's clients log to standard error.
+	Verbose bool
 	// Logger may be nil.
 	Logger *zap.Logger
 }

@@ -39,7 +39,7 @@ func (c *Cluster) startSchedulers(ctx context.Context) error {
 	for i, s := range started {
 		if s != nil {
 			c.schedulers = append(c.schedulers, s)
-			reach := client.Options{Files: configs[i].Security, Logger: configs[i].Logger, Embedded: true}
+			reach := client.Options{Files: configs[i].Security, Logger: configs[i].Logger}
 			c.stopSweepers = append(c.stopSweepers, sweeper.Start(s, reach))
 			c.watch(configs[i].Name, s.Err(), c.closing)
 		}

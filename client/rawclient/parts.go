@@ -33,13 +33,9 @@ func open(ctx context.Context, c *client.Cluster,
 		return err
 	}
 	// The client checks whether a store is alive with its global configuration.
-	if o := c.Options(); !o.Embedded || o.Files.Enabled() {
-		config.UpdateGlobal(func(global *config.Config) { global.Security = securityOf(c) })
-	}
-	if o := c.Options(); !o.Embedded {
-		if err := setClientLog(o.Verbose); err != nil {
-			return err
-		}
+	config.UpdateGlobal(func(global *config.Config) { global.Security = securityOf(c) })
+	if err := setClientLog(c.Options().Verbose); err != nil {
+		return err
 	}
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	detach := context.AfterFunc(ctx, end)
