@@ -15,14 +15,14 @@ import (
 // The first answer shows that a store has begun to finish the batch. The last one could be that of a request
 // that waits for a lock, or for a region without a quorum.
 //
-// A batch of writes is done only when most of its callers have returned with their next writes. Otherwise the
-// callers would divide into parts that take turns, and each part would pay for its own raft entries and syncs.
+// After these answers, the next batch of writes waits briefly for the answered callers. Otherwise the callers
+// would divide into parts that take turns, and each part would pay for its own raft entries and syncs.
 //
 // Each stream has its own stage for reads, but all streams of a Conn share one for writes. Their stores then
 // receive their messages at the same time, and each store syncs its own entries together with those that it
 // replicates for the others. With a stage for each store, the same writes need 50 % more syncs.
 type stage struct {
-	// longest limits the time for which a batch delays the next one.
+	// longest limits the time for which a batch without an answer delays the next one.
 	longest time.Duration
 
 	mu sync.Mutex
@@ -43,6 +43,7 @@ type stage struct {
 }
 
 // tally counts the requests of a batch. unlocks are among requests. writers are the callers of its writes.
+// A caller of unlocks is no writer, because most unlocks have no caller that waits for them.
 type tally struct{ requests, unlocks, writers int }
 
 func (t tally) onlyUnlocks() bool { return t.requests == t.unlocks }
@@ -54,15 +55,16 @@ func (t tally) onlyUnlocks() bool { return t.requests == t.unlocks }
 // short limit would then shrink the batches just when they save most.
 const waitPerRequest = 2 * time.Millisecond
 
-// The longest delays. One read may wait for the disk while the next ones need not.
+// The longest waits for an answer. One read may wait for the disk while the next ones need not.
 const maxReadWait, maxWriteWait = waitPerRequest, 100 * time.Millisecond
 
 // slowFactor is how many times as long as the quickest store a store may take, and still be awaited.
 // Otherwise a store that is distant, overloaded or hung would set the pace of the writes to all others.
 const slowFactor = 4
 
-// The next batch expects three quarters of the writers, so it does not wait for the few that have met a lock.
-// The writers may never return, so it waits for them only a third as long as the last batch took.
+// When a batch is answered, the known writers are its own and those that wait for the next batch. That batch
+// expects three quarters of them, so it does not wait for the few that have met a lock. The answered writers
+// may never return, so it waits for them only a third as long as the last batch took.
 const expectedQuarters, returnDivisor = 3, 3
 
 // add counts a request that a queue has got. first is set if the queue had none. A call of start must follow.
