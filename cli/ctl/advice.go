@@ -49,8 +49,12 @@ func (o *options) withAdvice(ctx context.Context, err error) error {
 	case errcode.OfAny(err) == errcode.KeyMode && o.keyspace == "":
 		return fmt.Errorf("%w (--keyspace)", err)
 	case errcode.LacksTTL(err.Error()):
-		return errors.New(
-			"this cluster keeps no time to live; its stores must be made with storage.enable-ttl = true in their configuration")
+		advice := "this cluster keeps no time to live; " +
+			"its stores must be made with storage.enable-ttl = true in their configuration"
+		if _, progress, found := strings.Cut(err.Error(), "; "); found { // the rows that an import has written
+			advice += "; " + progress
+		}
+		return errors.New(advice)
 	}
 	return err
 }

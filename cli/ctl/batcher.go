@@ -68,11 +68,23 @@ func (b *batcher) next(n int64) (rowfile.Row, error) {
 	if len(row.Key) > 0 { // an empty key stays empty, so that the check refuses it
 		row.Key = slices.Concat(b.prefix, row.Key)
 	}
-	if err = b.limits.check(row); err != nil {
+	err = b.limits.check(row)
+	isRepeated := b.seen.add(row.Key)
+	if isRepeated && err == nil && hasExpired(row, time.Now()) {
+		err = errExpiredRepetition
+	}
+	if err != nil {
 		err = &rowfile.RowError{Row: int(n + 1), Line: b.rows.Line(), Err: err}
 	}
-	b.seen.add(row.Key)
 	return row, err
+}
+
+// An expired row is left out, so the value that it replaces would stay.
+var errExpiredRepetition = errors.NewNoStackError(
+	"it has the key of an earlier row, and its TTL has ended: remove this row, and delete the key if it must be absent")
+
+func hasExpired(row rowfile.Row, now time.Time) bool {
+	return !row.Expires.IsZero() && !row.Expires.After(now)
 }
 
 // end writes the last batch. The file had n rows and ended with err.
@@ -133,7 +145,7 @@ func (b *batcher) flush(ctx context.Context) error {
 // unexpired returns the rows that have not expired, and the bytes of their keys and values.
 func unexpired(rows []rowfile.Row, now time.Time) (live []rowfile.Row, size int64) {
 	for _, row := range rows {
-		if row.Expires.IsZero() || row.Expires.After(now) {
+		if !hasExpired(row, now) {
 			live, size = append(live, row), size+int64(len(row.Key)+len(row.Value))
 		}
 	}

@@ -140,6 +140,16 @@ func TestImportsPatienceIsABatchs(t *testing.T) {
 	require.ErrorContains(t, err, "busy; no row is written, rows 1 to 1 (from line 2 on) may be or not")
 }
 
+func TestAnExpiredRowLeavesNoEarlierValueBehind(t *testing.T) {
+	const table = "key,value,expires:rfc3339\ngone,1,2020-01-01T00:00:00Z\na,old,\na,new,2020-01-01T00:00:00Z\n"
+	rows := rowfile.NewReader(strings.NewReader(table), rowfile.Options{
+		Format: rowfile.CSV, Plain: form.Text, Limit: 100, Expiring: true,
+	})
+	err := newBatcher(rows, func(context.Context, []rowfile.Row) error { return nil }).run(t.Context())
+	require.ErrorIs(t, err, errExpiredRepetition)
+	require.ErrorContains(t, err, "line 4")
+}
+
 func TestAnImportWaitsForADebtBeyondItsTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		paid := time.Now().Add(time.Hour)

@@ -52,7 +52,8 @@ func (c *connection) open(ctx context.Context, o *options, chosen keySet) (err e
 		if err != nil {
 			return err
 		}
-		if err = c.openClient(ctx, o, txn); errcode.Of(err) == errcode.NoKeyspace {
+		err = c.openClient(ctx, o, txn)
+		if code := errcode.Of(err); code == errcode.NoKeyspace || code == errcode.Denied {
 			_, refusal := o.recordedKeys(ctx, o.keyspace) // it names the flag, and omits the protocol's words
 			return cmp.Or(refusal, err)
 		}

@@ -195,6 +195,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		{[]string{"kv", "get", "k", "--pd", gone.URL}, "is it running"},
 		{[]string{"store", "--pd", "here"}, "must be host:port"},
 		{[]string{"kv", "scan", "--limit", "0"}, "--limit is 0"},
+		{[]string{"kv", "scan", "", "--reverse"}, "--reverse needs START"},
 		{[]string{"kv", "scan", "--reverse"}, "--reverse needs START"},
 		{[]string{"kv", "scan", "--reverse", "--prefix", `\xff`}, "no key follows this prefix"},
 		{[]string{"kv", "scan", "--prefix", "a", "b"}, "--prefix sets both ends"},

@@ -216,6 +216,28 @@ func doubtAbout(raw, txn bool, recorded, chosen keySet) string {
 	return ""
 }
 
+// requireOnly returns an error unless all keys of a keyspace are transactions, or all are raw keys. A record
+// selects one set whatever the other contains, so the deletion of all keys could succeed, and leave some.
+func (o *options) requireOnly(ctx context.Context, name string, txn bool) error {
+	other, words := txnKeys, "transactions"
+	if txn {
+		other, words = rawKeys, "raw keys"
+	}
+	cluster, err := o.reach()
+	if err != nil {
+		return err
+	}
+	has, err := hasKeys(ctx, cluster, name, other)
+	if err != nil {
+		return errors.Annotatef(err,
+			"cannot find out whether keyspace %q also has %s (--txn and --txn=false need not ask)", name, words)
+	}
+	if has {
+		return errors.Errorf("keyspace %q also has %s, and nothing was done: choose with --txn or --txn=false", name, words)
+	}
+	return nil
+}
+
 // forgetNew removes the record of a new keyspace that is about to lose all its raw keys. Otherwise the import
 // that fills it again would write transactions. To record it as raw would be a guess, and would hide the
 // transactions of a keyspace that changes its kind.

@@ -117,6 +117,22 @@ func TestCommandsFindTheKeysOfAKeyspace(t *testing.T) {
 	require.Regexp(t, `"report" cannot be used .*--keyspace`, errorOf(t, "kv put report done"))
 }
 
+func TestTheDeletionOfAllKeysLeavesNoneOfTheOtherKind(t *testing.T) {
+	t.Setenv(endpointsVariable, shoaltest.Start(t, shoaltest.Stores(1)).PD())
+	for _, c := range []struct{ name, recorded, other string }{
+		{"cache", "--txn=false", "--txn"}, {"bank", "--txn", "--txn=false"},
+	} {
+		ctl(t, "keyspace", "create", c.name, c.recorded)
+		ctl(t, "kv", "put", "a", "1", "--keyspace", c.name)
+		ctl(t, "kv", "put", "b", "2", "--keyspace", c.name, c.other)
+		require.Contains(t, errorOf(t, "kv del --all --keyspace "+c.name), "choose with --txn or --txn=false")
+		require.Equal(t, "1\n", ctl(t, "kv", "count", "--keyspace", c.name))
+		ctl(t, "kv", "del", "--all", "--keyspace", c.name, c.other)
+		ctl(t, "kv", "del", "--all", "--keyspace", c.name)
+		require.Equal(t, "0\n", ctl(t, "kv", "count", "--keyspace", c.name))
+	}
+}
+
 // A script for raw keys must not write transactions after the keyspace's last key is gone.
 func TestAnEmptiedKeyspaceDoesNotChangeItsKind(t *testing.T) {
 	pd := shoaltest.Start(t, shoaltest.Stores(1)).PD()

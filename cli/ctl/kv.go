@@ -174,7 +174,7 @@ func (k *kv) withKV(ctx context.Context, action func(r records) error) error {
 			return errors.New("--cf is for raw keys, and not for transactions: " + k.ctl("mvcc KEY") +
 				" shows what is in their column families")
 		}
-		return action(&txnRecords{kv: c.txn})
+		return action(&txnRecords{kv: c.txn, timeout: k.timeout})
 	})
 }
 
@@ -388,13 +388,22 @@ func (k *kv) deleteRange(cmd *cobra.Command, doomed keyrange.Range) error {
 	ctx, stop := k.interruptible(cmd) // there may be many regions, each of which gets a request of its own
 	defer stop()
 	return k.withKV(ctx, func(r records) error {
-		if all := len(doomed.Start) == 0; all && !k.txn && k.keyspace != "" {
+		all := len(doomed.Start) == 0 && k.keyspace != ""
+		if choice := k.choice(); all && !choice.named() {
+			if err := k.requireOnly(ctx, k.keyspace, k.txn); err != nil {
+				return err
+			}
+		}
+		if all && !k.txn {
 			if err := k.forgetNew(ctx, k.keyspace); err != nil {
 				warnOf(cmd, "later commands without --txn=false will write transactions into the emptied keyspace: "+err.Error())
 			}
 		}
-		return errors.Annotate(undetermined(ctx, r.delRange(ctx, doomed)),
-			"some of the keys may be deleted; the same command deletes the rest")
+		err := undetermined(ctx, r.delRange(ctx, doomed))
+		if wroteNothing(ctx) {
+			return err
+		}
+		return errors.Annotate(err, "some of the keys may be deleted; the same command deletes the rest")
 	})
 }
 

@@ -226,9 +226,7 @@ func (e *export) page(ctx context.Context, from *pages) (rows []rowfile.Row, err
 	if err != nil || !e.file.Expiring {
 		return rows, err
 	}
-	limited, cancel := context.WithTimeout(ctx, e.timeout)
-	defer cancel()
-	rows, leased, err := from.withDeadlines(limited, rows)
+	rows, leased, err := from.withDeadlines(ctx, rows)
 	e.leased += int64(leased)
 	return rows, err
 }

@@ -106,7 +106,7 @@ func (s *scan) keyRange(args []string) (r keyrange.Range, err error) {
 	switch {
 	case s.limit < 1:
 		return r, errors.Errorf("--limit is %d; it must be at least 1", s.limit)
-	case s.reverse && len(args) == 0 && s.prefix == "":
+	case s.reverse && (len(args) == 0 || args[0] == "") && s.prefix == "":
 		return r, errors.New("--reverse needs START, the key to begin below; all keys but a few lie below '\\xff\\xff'")
 	case s.prefix != "" && (len(args) > 0 || s.end != ""):
 		return r, errors.New("--prefix sets both ends of the range: omit START and --end")

@@ -73,6 +73,7 @@ func TestErrorsOmitTheWordsOfLibraries(t *testing.T) {
 	require.ErrorIs(t, o.explain(t.Context(), context.DeadlineExceeded), context.DeadlineExceeded)
 	require.NotContains(t, o.explain(t.Context(), context.DeadlineExceeded).Error(), "deadline")
 	require.Equal(t, 1, strings.Count(o.explain(t.Context(), rawkv.ErrNoTTL).Error(), "enable-ttl"))
+	require.ErrorContains(t, o.explain(t.Context(), errors.New(rawkv.ErrNoTTL.Error()+"; 9 rows are written")), "9 rows")
 	o.verbose = true
 	require.ErrorContains(t, o.explain(t.Context(), context.DeadlineExceeded), "context deadline exceeded")
 }

@@ -48,6 +48,8 @@ func (p *pages) next(ctx context.Context, limit int) (keys, values [][]byte, err
 		p.Start = keys[len(keys)-1]
 		if !p.reverse {
 			p.Start = append(bytes.Clone(p.Start), 0)
+		} else if len(p.Start) == 0 { // as an upper bound, the empty key would mean the end of all keys
+			p.done = true
 		}
 	}
 	return keys, values, nil

@@ -1,10 +1,25 @@
 package ctl
 
 import (
+	"context"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 )
+
+// emptyKeyLast has one page, which ends with the empty key.
+type emptyKeyLast struct{ records }
+
+func (emptyKeyLast) page(context.Context, *pages, int) (keys, values [][]byte, _ error) {
+	return [][]byte{[]byte("a"), {}}, make([][]byte, 2), nil
+}
+
+func TestAReverseScanEndsAtTheEmptyKey(t *testing.T) {
+	p := pages{records: emptyKeyLast{}, reverse: true}
+	_, _, err := p.next(t.Context(), 2)
+	require.NoError(t, err)
+	require.True(t, p.done, "the next page would begin at the end of all keys")
+}
 
 func TestPagesFollowTheRows(t *testing.T) {
 	large := make([]byte, 8*pageBytes)

@@ -41,8 +41,22 @@ type records interface {
 // have arrived.
 type rawRecords struct {
 	keys *keyclient.Client
-	// timeout limits the deletion of a range in each region.
+	// timeout limits each of the many requests that delete a range or read the deadlines of a page.
 	timeout time.Duration
+}
+
+// atRate makes one of many requests, with its own timeout. It also waits for the rates of the keyspace,
+// because the earlier requests have used them up.
+func (r rawRecords) atRate(ctx context.Context, request func(context.Context) error) error {
+	return kvclient.AtRate(ctx, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, r.timeout)
+		defer cancel()
+		err := request(ctx)
+		if errcode.Of(err) == errcode.Throttled {
+			return err
+		}
+		return withoutAdvice(ctx, err)
+	})
 }
 
 func (r rawRecords) get(ctx context.Context, key []byte) ([]byte, error) {
@@ -54,15 +68,16 @@ func (r rawRecords) page(ctx context.Context, of *pages, rows int) (keys, values
 	return of.walk(ctx, r.keys, keyclient.Snapshot{}, rows, of.ascending())
 }
 
-// rawOutcome is withoutAdvice for a raw write. It also records whether the write may have changed a key.
+// rawOutcome records whether a raw write may have changed a key, and removes the client's advice from the
+// error after a lost answer.
 func rawOutcome(ctx context.Context, err error) error {
 	if err == nil || errcode.Of(err) == errcode.Undetermined {
 		noteWrite(ctx)
 	}
 	if errors.Is(err, keyclient.ErrAnswerLost) {
-		err = errcode.Errorf(errcode.Undetermined, "%v", errors.Unwrap(err))
+		return errcode.Errorf(errcode.Undetermined, "%v", errors.Unwrap(err))
 	}
-	return withoutAdvice(ctx, err)
+	return err
 }
 
 // put waits while the disks are full.
@@ -71,7 +86,7 @@ func (r rawRecords) put(ctx context.Context, key, value []byte, ttl uint64) erro
 	for {
 		err := r.keys.RawWrite(ctx, row, nil, ttl)
 		if !errors.Is(err, keyclient.ErrDisksFull) || !wait.Sleep(ctx, retryPause) {
-			return rawOutcome(ctx, err)
+			return withoutAdvice(ctx, rawOutcome(ctx, err))
 		}
 	}
 }
@@ -83,19 +98,19 @@ func (r rawRecords) putAll(ctx context.Context, rows []rowfile.Row) error {
 			puts[i].TTL = uint64(max(1, time.Until(row.Expires).Round(time.Second)/time.Second))
 		}
 	}
-	return rawOutcome(ctx, r.keys.RawPutAll(ctx, puts))
+	return withoutAdvice(ctx, rawOutcome(ctx, r.keys.RawPutAll(ctx, puts)))
 }
 
 func (r rawRecords) del(ctx context.Context, keys [][]byte) error {
-	return rawOutcome(ctx, r.keys.RawDeleteAll(ctx, keys))
+	return withoutAdvice(ctx, rawOutcome(ctx, r.keys.RawDeleteAll(ctx, keys)))
 }
 
 func (r rawRecords) delRange(ctx context.Context, of keyrange.Range) (err error) {
 	for ended := false; !ended && err == nil; {
-		limited, cancel := context.WithTimeout(ctx, r.timeout)
-		of, ended, err = r.keys.RawDeleteRange(limited, of)
-		err = rawOutcome(limited, err)
-		cancel()
+		err = r.atRate(ctx, func(ctx context.Context) (err error) {
+			of, ended, err = r.keys.RawDeleteRange(ctx, of)
+			return rawOutcome(ctx, err)
+		})
 	}
 	return err
 }
@@ -121,20 +136,18 @@ func (r rawRecords) mayExpire(ctx context.Context, of keyrange.Range, timeout ti
 
 // withDeadlines needs a request for each key, because a scan returns no TTLs.
 func (r rawRecords) withDeadlines(ctx context.Context, rows []rowfile.Row) ([]rowfile.Row, int, error) {
-	var asking errgroup.Group
+	asking, ctx := errgroup.WithContext(ctx)
 	ended := make([]bool, len(rows)) // since the scan
 	asking.SetLimit(64)
 	for i := range rows {
 		asking.Go(func() error {
-			var ttl *uint64
-			err := kvclient.AtRate(ctx, func(ctx context.Context) (err error) {
-				ttl, err = r.ttl(ctx, rows[i].Key)
+			return r.atRate(ctx, func(ctx context.Context) error {
+				ttl, found, err := r.keys.RawTTL(ctx, rows[i].Key)
+				if ended[i] = !found; ttl > 0 {
+					rows[i].Expires = time.Unix(time.Now().Unix()+int64(min(ttl, longestTTL)), 0)
+				}
 				return err
 			})
-			if ended[i] = ttl == nil; !ended[i] && *ttl > 0 {
-				rows[i].Expires = time.Unix(time.Now().Unix()+int64(min(*ttl, longestTTL)), 0)
-			}
-			return err
 		})
 	}
 	err := asking.Wait()

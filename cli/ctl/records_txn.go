@@ -35,6 +35,8 @@ type txnRecords struct {
 	kv   *kvclient.Client
 	at   uint64    // the snapshot's timestamp; 0 before the first read
 	held time.Time // gc keeps the snapshot's versions until this time
+	// timeout limits the read of a page's deadlines.
+	timeout time.Duration
 }
 
 // A barrier keeps the versions that a long read needs. It is renewed while the command reads, and expires
@@ -153,6 +155,8 @@ func (t *txnRecords) mayExpire(ctx context.Context, r keyrange.Range, timeout ti
 }
 
 func (t *txnRecords) withDeadlines(ctx context.Context, rows []rowfile.Row) (kept []rowfile.Row, leased int, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, t.timeout)
+	defer cancel()
 	keys := make([][]byte, len(rows))
 	for i, row := range rows {
 		keys[i] = row.Key

@@ -15,15 +15,18 @@ type seenKeys struct {
 
 var keySeed = maphash.MakeSeed()
 
-func (s *seenKeys) add(key []byte) {
+// add reports whether the key is a repetition.
+func (s *seenKeys) add(key []byte) bool {
 	if s.hashes == nil {
 		s.hashes = make(map[uint64]struct{})
 	}
 	hash := maphash.Bytes(keySeed, key)
-	if _, seen := s.hashes[hash]; seen || hash == s.last {
+	_, seen := s.hashes[hash]
+	if seen = seen || hash == s.last; seen {
 		s.repeated++
 	} else if len(s.hashes) < mostSeen {
 		s.hashes[hash] = struct{}{}
 	}
 	s.last = hash
+	return seen
 }
