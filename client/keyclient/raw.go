@@ -98,7 +98,7 @@ func (o *operation) rawOutcome(err error) error {
 	switch {
 	case err == errLost:
 		return &errcode.Error{
-			Code: errcode.Undetermined, Cause: fmt.Errorf("%w (%v)", ErrAnswerLost, o.why),
+			Code: errcode.Undetermined, Cause: fmt.Errorf("%w (%w)", ErrAnswerLost, o.why),
 			Text: fmt.Sprintf("the write has had no answer, and may be applied now or later (%v): "+
 				"read the key before you repeat it", o.why),
 		}
