@@ -12,7 +12,9 @@ import (
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/internal/waitline"
+	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
 // leaseStore implements lease.Store.
@@ -157,14 +159,32 @@ func (s *leaseStore) Mark(ctx context.Context, since, now uint64) (lease.Mark, e
 	if m := s.mark.Load(); m != nil && m.after >= since {
 		return m.Mark, nil
 	}
-	use, err := s.pd.UseLeases(ctx, s.keyspace)
-	if refused, ok := stderrors.AsType[*pdapi.Error](err); ok &&
-		(refused.Code == http.StatusBadRequest || refused.Code == http.StatusNotFound) {
-		return lease.Mark{}, errcode.Errorf(errcode.Unsupported, "%v", err)
-	}
+	use, err := s.useLeases(ctx)
 	m := lease.Mark{Restoring: use.Restoring, Restored: use.Restored, CaughtUp: use.CaughtUp, Leases: use.Leases}
 	if err == nil && !m.Restoring {
 		s.mark.Store(&answeredMark{m, now})
 	}
-	return m, schedulerError(err)
+	return m, err
+}
+
+// markAgain is the pause before a request for the mark is repeated.
+const markAgain = 100 * time.Millisecond
+
+// useLeases requests the mark until a scheduler answers. Otherwise a change of the leading scheduler would
+// fail the calls with a lease or a TTL, although all other calls outlast it. A repetition does no harm, even
+// after a lost answer.
+func (s *leaseStore) useLeases(ctx context.Context) (api.LeaseUse, error) {
+	for {
+		use, err := s.pd.UseLeases(ctx, s.keyspace)
+		if refused, ok := stderrors.AsType[*pdapi.Error](err); ok &&
+			(refused.Code == http.StatusBadRequest || refused.Code == http.StatusNotFound) {
+			return use, errcode.Errorf(errcode.Unsupported, "%v", err)
+		}
+		if stderrors.Is(err, pdapi.ErrUndetermined) { // that doubt does not concern the caller's write
+			err = errSilentScheduler
+		}
+		if err == nil || errcode.OfAny(err) != errcode.Unavailable || !wait.Sleep(ctx, markAgain) {
+			return use, schedulerError(err)
+		}
+	}
 }

@@ -1,0 +1,39 @@
+package kvclient
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/errcode"
+)
+
+func TestTheMarkOfLeasesOutlastsAChangeOfTheScheduler(t *testing.T) {
+	var requests atomic.Int32
+	scheduler := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		switch requests.Add(1) {
+		case 1:
+			panic(http.ErrAbortHandler) // the scheduler dies before it answers
+		case 2:
+			http.Error(w, "not leader", http.StatusServiceUnavailable)
+		case 3:
+			_, _ = w.Write([]byte("{}"))
+		default:
+			http.Error(w, "no such keyspace", http.StatusBadRequest)
+		}
+	}))
+	defer scheduler.Close()
+	pd, err := pdapi.New(scheduler.Listener.Addr().String())
+	require.NoError(t, err)
+	s := &leaseStore{pd: pd}
+
+	_, err = s.Mark(t.Context(), 1, 2)
+	require.NoError(t, err)
+	_, err = s.Mark(t.Context(), 3, 4)
+	require.Equal(t, errcode.Unsupported, errcode.Of(err))
+	require.EqualValues(t, 4, requests.Load(), "a refusal is not repeated")
+}
