@@ -19,6 +19,8 @@ type way struct {
 	// async requests an asynchronous commit: the transaction is committed as soon as all its keys are locked.
 	// onePhase requests a commit in one phase, which is possible if one request has all its keys.
 	async, onePhase bool
+	// divided is set once a prewrite has had only some of the keys.
+	divided bool
 	// minCommitTS and maxCommitTS limit the commit timestamp that the stores choose, and chosen is that
 	// timestamp.
 	minCommitTS, maxCommitTS, chosen uint64
@@ -65,6 +67,7 @@ func (x *transaction) prewrite() bool {
 			ctx *kvrpcpb.Context, _ *metapb.Region, in [][]byte,
 		) proto.Message {
 			one = x.onePhase && len(in) == len(x.keys)
+			x.divided = x.divided || len(in) < len(x.keys)
 			return x.prewriteRequest(ctx, in, size, one)
 		}})
 		resp, ok := answer.(*kvrpcpb.PrewriteResponse)
@@ -158,9 +161,14 @@ func (x *transaction) secondaries() (keys [][]byte) {
 }
 
 // prewritten records the commit timestamp in an answer.
+//
+// client-go fails if a commit in one phase gets the answer of an asynchronous one. It never requests one
+// phase after it has divided its keys, but this client does, when their regions have merged. An earlier
+// prewrite may then have left an asynchronous lock, so the store must continue in that way.
 func (x *transaction) prewritten(resp *kvrpcpb.PrewriteResponse, onePhase bool) {
+	mayBeAsync := !onePhase || x.async && x.divided
 	switch {
-	case resp.OnePcCommitTs > 0 && !onePhase, onePhase && resp.OnePcCommitTs == 0 && resp.MinCommitTs > 0:
+	case resp.OnePcCommitTs > 0 && !onePhase, !mayBeAsync && resp.OnePcCommitTs == 0 && resp.MinCommitTs > 0:
 		x.unexpected("prewrite", resp)
 	case resp.OnePcCommitTs > 0:
 		x.chosen, x.async = resp.OnePcCommitTs, false // there are no locks
