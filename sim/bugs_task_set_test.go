@@ -44,6 +44,11 @@ var taskSetBugs = []bug{
 		broken: "	p.late = x.SetWritten(p.run.TaskSet, cause).Answered\n",
 	},
 	{
+		name: "sequence-keeps-the-task-that-has-left", pitfall: "task sets", file: "kv/request/sequence.go",
+		old:    "		r.Tasks = slices.Delete(r.Tasks, r.executed, r.executed+1)\n",
+		broken: "",
+	},
+	{
 		name: "run-forgets-one-that-has-left", pitfall: "task sets", file: "kv/request/run.go",
 		old:    "		r.Shell.Fork(set).continueElsewhere()\n",
 		broken: "		if set.step == Wait {\n			r.Shell.Fork(set).continueElsewhere()\n		}\n",

@@ -217,7 +217,7 @@ func (f *front) issue() {
 	for _, set := range sets.All {
 		runs = append(runs, f.newRun(set))
 	}
-	request.Issue(f, runs)
+	f.perform(request.Issue(f, runs))
 	f.s.pump()
 }
 

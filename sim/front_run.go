@@ -180,6 +180,12 @@ func (r *frontRun) Read(snap storage.Snapshot, err error) {
 	}
 }
 
+// BeginRead implements request.Shell.
+func (r *frontRun) BeginRead() { r.executed = true }
+
+// EndRead implements request.Shell.
+func (r *frontRun) EndRead() {}
+
 // Write implements request.Shell. After a read, the write is submitted in a later event: the storage's
 // callback must not call the storage, and a real thread may be descheduled between the two steps.
 func (r *frontRun) Write(p *request.Proposal) {
@@ -236,7 +242,7 @@ func (r *frontRun) Answer(tasks []*request.Task) {
 	}
 }
 
-// ReadNow implements request.MessageShell. A read whose disk is slow takes a snapshot of its own.
+// ReadNow implements request.MessageShell. Some runs must take a snapshot of their own.
 func (f *front) ReadNow(targets []storage.Target) (snaps []storage.Snapshot, end func()) {
 	snaps, end = f.storage.ReadNow(targets)
 	for i := range snaps {
@@ -251,11 +257,29 @@ func (f *front) ReadNow(targets []storage.Target) (snaps []storage.Snapshot, end
 func (f *front) WriteTogether(_ int, submit func()) { submit() }
 
 // ReadScans implements request.MessageShell.
-func (f *front) ReadScans(runs []*request.Run, snaps []storage.Snapshot) {
-	for i, r := range runs {
-		r.ExecuteShort(context.Background(), snaps[i], f.s.p.Wall())
+func (f *front) ReadScans(scans *request.Sequence) { f.perform(scans) }
+
+// perform performs a sequence. A command whose disk is slow leaves it, and continues in a later event.
+func (f *front) perform(s *request.Sequence) {
+	for !s.Done() {
+		if s.Execute(context.Background(), f.s.p.Wall(), slowDisk{f, s}) {
+			s.Advance()
+		}
 	}
-	for _, r := range runs {
-		r.Executed()
+}
+
+// slowDisk is the request.Watch of a sequence.
+type slowDisk struct {
+	f *front
+	s *request.Sequence
+}
+
+func (slowDisk) Begin(keyspace.Space) {}
+
+func (d slowDisk) End() (left bool) {
+	delay := d.f.s.c.answers.delay(diskReads)
+	if delay > 0 {
+		d.f.after(delay, d.s.Leave())
 	}
+	return delay > 0
 }

@@ -92,7 +92,7 @@ type Engine interface {
 	Close() error
 }
 
-// Snapshot is a frozen view of an engine.
+// Snapshot is a frozen view of an engine. Several goroutines may read it, each with its own iterators.
 type Snapshot interface {
 	// Get returns a copy of the value, or nil if the key is absent. An empty value is not nil.
 	Get(cf CF, key []byte) ([]byte, error)
@@ -121,7 +121,7 @@ type IterOptions struct {
 }
 
 // Iterator iterates over a range of one column family. If a move returns false, the iterator has left the
-// range, has stopped at its limit, or has failed; Close returns the error.
+// range, has stopped at its limit, or has failed; Err and Close return the error.
 type Iterator interface {
 	// SeekGE moves to the first key ≥ key; an empty key means the lower bound.
 	SeekGE(key []byte) bool
@@ -144,6 +144,8 @@ type Iterator interface {
 	Value() []byte
 	// ValueLen returns the length of Value without reading it, also with KeyOnly.
 	ValueLen() int
+	// Err returns the first error of a move, if any.
+	Err() error
 	// Close releases the iterator and returns the error that ended it early, if any.
 	Close() error
 }

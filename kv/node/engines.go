@@ -17,6 +17,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/datadir"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/segmentlog"
+	"github.com/shoal-kv/shoal/kv/readers"
 )
 
 // The directories of the two engines, in the data directory; raft_log.go describes when the first one exists.
@@ -45,6 +46,7 @@ type engines struct {
 	dataEngine engine.Engine
 	pebbles    []namedEngine   // the data engine and raftEngine; empty with another engine library
 	diskBytes  []func() uint64 // for engines of another library
+	readers    readers.Pool    // of the data engine
 	atRest     atRest
 	damage     damageReports
 	fault      engineFault
@@ -133,7 +135,7 @@ func (e *engines) openPebble(name string, cacheBytes int64, memTable config.Size
 		SurviveDamage: name == stateDir, OnDamage: e.damage.tell, // raft needs its whole log
 	}
 	if name == stateDir {
-		opts.NewestCacheBytes = int(e.cfg.NewestCache())
+		opts.NewestCacheBytes, opts.FileReads = int(e.cfg.NewestCache()), &e.readers
 	}
 	if fs := e.encryptedFS(name); fs != nil {
 		opts.FS = fs

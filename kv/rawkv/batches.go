@@ -8,6 +8,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
+	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
@@ -33,12 +34,17 @@ func (c rawBatchGet) Execute(ctx context.Context, snap storage.Snapshot, now tim
 		return request.Result{}, err
 	}
 	raw, resp, size := At(c.Rules, snap, now), &kvrpcpb.RawBatchGetResponse{}, 0
+	ahead := c.Prefetch(c.req.Context, c.req.Keys, func(snap engine.Snapshot, key []byte) {
+		_, _ = snap.Get(cf, c.stored(key))
+	})
+	defer ahead.End()
 	for i, key := range c.req.Keys {
 		if i%request.DeadlineStride == request.DeadlineStride-1 {
 			if err := request.Checkpoint(ctx); err != nil {
 				return request.Result{}, err
 			}
 		}
+		ahead.At(i)
 		value, _, err := raw.Get(cf, key)
 		if err != nil {
 			return request.Result{}, err

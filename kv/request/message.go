@@ -13,14 +13,14 @@ type MessageShell interface {
 	ReadNow(targets []storage.Target) (snaps []storage.Snapshot, end func())
 	// WriteTogether calls submit, which submits n writes, so that these share a sync.
 	WriteTogether(n int, submit func())
-	// ReadScans calls TaskSet.ExecuteShort for the first runs in one time slice, and then their Run.Executed. It
-	// may skip any number of runs, for example after an error: each of them then continues alone.
-	ReadScans(runs []*Run, snaps []storage.Snapshot)
+	// ReadScans performs a sequence of short scans, each call of Sequence.Execute in one time slice.
+	ReadScans(scans *Sequence)
 }
 
-// Issue begins the runs of a message. It performs the short ones itself, as far as they need not wait. It
-// begins with those that write, because the others may have to wait until the client reads their answers.
-func Issue(shell MessageShell, runs []*Run) {
+// Issue begins the runs of a message, and returns the sequence of the short ones that can read at once. The
+// caller must perform it. The runs that write come first, because the others may have to wait until the client
+// reads their answers.
+func Issue(shell MessageShell, runs []*Run) *Sequence {
 	slices.SortStableFunc(runs, func(a, b *Run) int {
 		if a.Latched() == b.Latched() {
 			return 0
@@ -42,43 +42,60 @@ func Issue(shell MessageShell, runs []*Run) {
 			if r.step == Read && !r.TakesLong() {
 				readers = append(readers, r)
 			} else {
-				r.advance(nil)
+				r.advance()
 			}
 		}
 	}
 	issueScans(shell, scans)
-	snaps, end := readNow(shell, readers)
-	defer end()
-	for i := advanceWriters(shell, readers, snaps); i < len(readers); i++ {
-		readers[i].advance(snaps[i])
-	}
+	return newSequence(shell, readers)
 }
 
-// readNow returns the snapshots of runs that have started. T7: an earlier snapshot could lack a write that
-// has ended before the start, and for which the tasks therefore do not wait.
-func readNow(shell MessageShell, runs []*Run) (snaps []storage.Snapshot, end func()) {
+// newSequence returns the sequence of those runs whose snapshots are ready. The others continue alone. All are
+// at the step Read. T7: a snapshot from before that step could lack a write that has ended before the start of
+// a task, and for which the task therefore does not wait.
+func newSequence(shell MessageShell, runs []*Run) *Sequence {
 	targets := make([]storage.Target, len(runs))
 	for i, r := range runs {
 		targets[i] = r.Target
 	}
-	return shell.ReadNow(targets)
-}
-
-// advanceWriters advances the runs at the front that hold latches, and returns their number. It executes all
-// of them before it submits the first write, so that the writes of a message share a sync.
-func advanceWriters(shell MessageShell, runs []*Run, snaps []storage.Snapshot) (n int) {
-	var ready []*Run
-	for ; n < len(runs) && runs[n].Latched(); n++ {
-		if runs[n].advanceToWrite(snaps[n]) {
-			ready = append(ready, runs[n])
+	snaps, end := shell.ReadNow(targets)
+	s := &Sequence{shell: shell, runs: runs[:0], snaps: snaps[:0], hold: storage.Hold{End: end}}
+	for i, r := range runs {
+		snap := snaps[i]
+		if snap == nil {
+			snap = s.ownSnapshot(r)
+		}
+		if snap != nil {
+			s.runs, s.snaps = append(s.runs, r), append(s.snaps, snap)
 		}
 	}
-	shell.WriteTogether(len(ready), func() {
-		for _, r := range ready {
-			r.write()
-		}
-	})
-	return n
+	if s.Done() {
+		end()
+	}
+	return s
+}
+
+// ownSnapshot returns a snapshot for a run that cannot use the shared one, such as a stale read. It returns
+// nil if the run continues alone.
+func (s *Sequence) ownSnapshot(r *Run) storage.Snapshot {
+	if r.ShortScans() {
+		r.continueElsewhere()
+		return nil
+	}
+	snap, ready, err := r.Shell.Snapshot()
+	if !ready {
+		return nil
+	}
+	if err != nil {
+		r.GotSnapshot(nil, err)
+		return nil
+	}
+	others := s.hold.End
+	s.hold.End = func() {
+		_ = snap.Close() // an error does not invalidate what was read
+		others()
+	}
+	return snap
 }
 
 // issueScans begins runs of short scans, on as few goroutines as their rows allow.
@@ -88,8 +105,8 @@ func advanceWriters(shell MessageShell, runs []*Run, snaps []storage.Snapshot) (
 func issueScans(shell MessageShell, runs []*Run) {
 	for len(runs) > 0 {
 		n := sharedScans(runs)
-		together := runs[:n]
-		if runs = runs[n:]; n == 1 {
+		together := runs[:n:n]
+		if runs = runs[n:]; n == 1 && len(together[0].Tasks) == 1 {
 			together[0].Shell.Go(together[0].Begin)
 		} else {
 			together[0].Shell.Go(func() { scanTogether(shell, together) })
@@ -100,25 +117,15 @@ func issueScans(shell MessageShell, runs []*Run) {
 // scanTogether performs runs of short scans on one snapshot of the engine. No run waits for another region:
 // one that cannot be answered at the first attempt continues alone.
 func scanTogether(shell MessageShell, runs []*Run) {
+	ready := runs[:0]
 	for _, r := range runs {
 		r.event((*Executor).StartSet)
-	}
-	snaps, end := readNow(shell, runs)
-	defer end()
-	ready := 0
-	for i, r := range runs {
 		// The executor may have given the first task longer work, such as the search for all locks of its region.
-		if snaps[i] != nil && r.step == Read && !r.Tasks[0].takesLong() {
-			runs[ready], snaps[ready] = r, snaps[i]
-			ready++
+		if r.step == Read && !r.Tasks[0].takesLong() {
+			ready = append(ready, r)
 		} else {
 			r.continueElsewhere()
 		}
 	}
-	if ready > 0 {
-		shell.ReadScans(runs[:ready], snaps[:ready])
-	}
-	for _, r := range runs[:ready] {
-		r.continueElsewhere()
-	}
+	shell.ReadScans(newSequence(shell, ready))
 }

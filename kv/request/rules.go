@@ -5,6 +5,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/storage"
+	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
 // Rules are the settings that determine how a store handles requests.
@@ -29,4 +30,6 @@ type Rules struct {
 	// Closed returns the closed timestamp of the replica that serves a target, and whether that replica leads
 	// the region. It may be nil.
 	Closed func(at storage.Target) (ts uint64, leads bool, err error)
+	// NewPrefetcher returns a Prefetcher for some keys of a keyspace. It may be nil.
+	NewPrefetcher func(owner keyspace.Space, keys [][]byte, load Load) Prefetcher
 }

@@ -41,6 +41,9 @@ type Shell interface {
 	// Read calls TaskSet.Execute and then Run.Executed, until all commands are executed. It may wait for a
 	// client that reads slowly, unless the run holds latches. Only a detached run may wait for anything else.
 	Read(snap storage.Snapshot, err error)
+	// BeginRead and EndRead enclose the execution of commands in a Sequence, in place of Read.
+	BeginRead()
+	EndRead()
 	// Write submits TaskSet.Writes. It calls End with the outcome, and Expire if the time limit comes first.
 	Write(p *Proposal)
 	// Answer sends the responses of tasks that have ended. It does not block.
@@ -61,35 +64,31 @@ func (r *Run) Begin() {
 func (r *Run) Start() {
 	r.Target = r.Tasks[0].Target // the leader's answer decides which replicas may serve the task
 	r.event((*Executor).StartSet)
-	r.advance(nil)
+	r.advance()
 }
 
-// advance performs steps until the tasks have ended, or the shell has the run. snap is a snapshot for the
-// first step, or nil.
-func (r *Run) advance(snap storage.Snapshot) {
-	if r.advanceToWrite(snap) {
+// advance performs steps until the tasks have ended, or the shell has the run.
+func (r *Run) advance() {
+	if r.advanceToWrite() {
 		r.write()
 	}
 }
 
 // advanceToWrite is advance without the write. If it returns true, the caller must call write.
-func (r *Run) advanceToWrite(snap storage.Snapshot) bool {
-	for ; r.step != Answer; snap = nil {
+func (r *Run) advanceToWrite() bool {
+	for r.step != Answer {
 		switch {
 		case r.step == Wait || !r.Detached && r.TakesLong():
 			r.continueElsewhere()
 			return false
 		case r.step == Write:
 			return true
-		case snap != nil:
-			r.Shell.Read(snap, nil)
-		default:
-			taken, ready, err := r.Shell.Snapshot()
-			if !ready {
-				return false
-			}
-			r.Shell.Read(taken, err)
 		}
+		snap, ready, err := r.Shell.Snapshot()
+		if !ready {
+			return false
+		}
+		r.Shell.Read(snap, err)
 	}
 	return false
 }
@@ -101,7 +100,7 @@ func (r *Run) continueElsewhere() {
 	case Wait:
 		r.Shell.Wait()
 	default:
-		r.Detach(func() { r.advance(nil) })
+		r.Detach(r.advance)
 	}
 }
 
@@ -126,7 +125,7 @@ func (r *Run) Detach(next func()) bool {
 // Woken continues a run whose only task has waited.
 func (r *Run) Woken(step Step) {
 	r.event(func(_ *Executor, set *TaskSet) Parted { return set.Continue(step) })
-	r.advance(nil)
+	r.advance()
 }
 
 // GiveUp ends a wait at the time limit. A task that was woken at that moment continues instead, because it
@@ -138,13 +137,13 @@ func (r *Run) GiveUp(cause error) {
 		}
 		return Parted{Answered: x.GiveUpSet(set, cause)}
 	})
-	r.advance(nil)
+	r.advance()
 }
 
 // GotSnapshot continues a run whose snapshot was not ready. After an error the tasks fail with it.
 func (r *Run) GotSnapshot(snap storage.Snapshot, err error) {
 	r.Shell.Read(snap, err)
-	r.advance(nil)
+	r.advance()
 }
 
 // Executed reports that TaskSet.Execute has returned.

@@ -7,8 +7,7 @@ import (
 )
 
 // sharedSnapshot is the snapshot for the commands of a TaskSet, which run one after the other. They also
-// share the iterator over all commit records, because opening one costs as much as a search. No command may
-// be answered before end: a failed iterator looks like an exhausted one.
+// share the iterator over all commit records, because opening one costs as much as a search.
 type sharedSnapshot struct {
 	storage.Snapshot
 	records sharedIterator
@@ -41,7 +40,7 @@ func (s *sharedSnapshot) NewestChanges() newest.View { return newest.Of(s.Snapsh
 // Close does nothing: the task set closes the snapshot.
 func (s *sharedSnapshot) Close() error { return nil }
 
-// end closes the iterator. After an error, none of the results that were read is valid.
+// end closes the iterator, and returns its error. The commands that the error concerns have failed already.
 func (s *sharedSnapshot) end() error {
 	it := s.records.Iterator
 	if it == nil {
@@ -53,4 +52,5 @@ func (s *sharedSnapshot) end() error {
 
 type sharedIterator struct{ engine.Iterator }
 
-func (*sharedIterator) Close() error { return nil }
+// Close keeps the iterator open. It returns an error, because a failed iterator looks like an exhausted one.
+func (i *sharedIterator) Close() error { return i.Err() }

@@ -61,14 +61,8 @@ func sharedScans(runs []*Run) (n int) {
 	return n
 }
 
-// ExecuteShort is Execute for a task set that shares a time slice, and returns the size of its answers. Even
-// a single scan ends at its first checkpoint, because other task sets wait. The snapshot stays open.
-func (set *TaskSet) ExecuteShort(ctx context.Context, snap storage.Snapshot, now time.Time) (size int) {
-	return set.executeShared(ctx, snap, nil, now)
-}
-
 // space returns the keyspace of the task's first key.
-func (t *Task) space() keyspace.Space { return readerOf(t, t.needs.First()).space }
+func (t *Task) space() keyspace.Space { return keyspace.SpaceOf(t.needs.First(), t.Client.Mode != 0) }
 
 // executeShort is Task.Execute for a scan that shares its task set.
 func (t *Task) executeShort(ctx context.Context, snap storage.Snapshot, err error, now time.Time) {

@@ -3,7 +3,6 @@ package request
 import (
 	"context"
 	"errors"
-	"math"
 	"slices"
 	"time"
 
@@ -137,7 +136,11 @@ func (set *TaskSet) Execute(ctx context.Context, snap storage.Snapshot, err erro
 		set.Tasks[0].Execute(ctx, snap, err, now)
 		return true
 	}
-	set.executeShared(ctx, snap, err, now)
+	latched, shared := set.Latched(), &sharedSnapshot{Snapshot: snap}
+	for size := 0; set.executed < len(set.Tasks) && (latched || size < answersSize); set.executed++ {
+		size += set.Tasks[set.executed].executeShared(ctx, shared, err, now, set.ShortScans())
+	}
+	_ = shared.end()
 	all = set.executed == len(set.Tasks)
 	if all && err == nil {
 		_ = snap.Close() // an error does not invalidate what was read
@@ -145,29 +148,17 @@ func (set *TaskSet) Execute(ctx context.Context, snap storage.Snapshot, err erro
 	return all
 }
 
-// executeShared executes the next commands with a shared iterator, and returns the size of their answers.
-func (set *TaskSet) executeShared(ctx context.Context, snap storage.Snapshot, err error, now time.Time) (size int) {
-	limit, shared := math.MaxInt, &sharedSnapshot{Snapshot: snap}
-	if !set.Latched() {
-		limit = answersSize
+// executeShared is Execute for a task that shares its snapshot, and returns the size of its answer.
+func (t *Task) executeShared(ctx context.Context, snap *sharedSnapshot, err error, now time.Time, scan bool) int {
+	if scan {
+		t.executeShort(ctx, snap, err, now)
+	} else {
+		t.Execute(ctx, snap, err, now)
 	}
-	for ; set.executed < len(set.Tasks) && size < limit; set.executed++ {
-		t := set.Tasks[set.executed]
-		if set.ShortScans() {
-			t.executeShort(ctx, shared, err, now)
-		} else {
-			t.Execute(ctx, shared, err, now)
-		}
-		if t.Result.Response != nil {
-			size += t.Result.Response.Size()
-		}
+	if t.Result.Response == nil {
+		return 0
 	}
-	if failed := shared.end(); failed != nil {
-		for _, t := range set.Tasks[:set.executed] {
-			t.Execute(ctx, nil, failed, now)
-		}
-	}
-	return size
+	return t.Result.Response.Size()
 }
 
 // SetExecuted continues the tasks that Execute has run.

@@ -166,10 +166,9 @@ func (l *callerBatches) startOver() {
 }
 
 // handle performs one message. It collects the point commands by caller, and issues the writes first, because
-// other goroutines can work on them while this one serves the reads. An error ends the stream.
-func (st *stream) handle(msg *batchRequest) error {
-	now := time.Now()
-	defer msg.free()
+// other goroutines can work on them while this one serves the reads. An error ends the receiver.
+func (st *stream) handle() error {
+	msg, now := &st.message, time.Now()
 	st.callers.startOver()
 	st.callers.message = msg.pooled
 	st.callers.large, st.callers.fields = msg.size > 2*rpc.MaxFields, 0
@@ -189,9 +188,15 @@ func (st *stream) handle(msg *batchRequest) error {
 		}
 	}
 	st.issueWrites()
-	if err := st.issueReads(now); err != nil {
-		return err
+	if len(st.callers.points) > 0 {
+		return st.readPoints(st.beginPoints(now))
 	}
+	return st.handleOthers(now)
+}
+
+// handleOthers performs the rest of a message after its point commands. An error ends the receiver.
+func (st *stream) handleOthers(now time.Time) error {
+	msg := &st.message
 	for i := range msg.commands {
 		if c := &msg.commands[i]; c.method == otherMethod {
 			if err := st.other(c, msg.ids[i], now); err != nil {
@@ -201,8 +206,8 @@ func (st *stream) handle(msg *batchRequest) error {
 	}
 	st.callers.usage.reads.addTo(st.meters.reads, now)
 	st.callers.usage.writes.addTo(st.meters.writes, now)
-	st.issueSets(now)
-	return nil
+	msg.free()
+	return st.issueSets(now)
 }
 
 // count adds a command to the message's usage.

@@ -6,14 +6,13 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
-	"github.com/shoal-kv/shoal/proto/usage"
 )
 
-// issueSets performs the task sets of the stream's message.
-func (st *stream) issueSets(received time.Time) {
+// issueSets performs the task sets of the stream's message. An error ends the receiver.
+func (st *stream) issueSets(received time.Time) error {
 	sets := st.callers.sets.All
 	if len(sets) == 0 {
-		return
+		return nil
 	}
 	runs := make([]*request.Run, len(sets))
 	for i, set := range sets {
@@ -21,7 +20,35 @@ func (st *stream) issueSets(received time.Time) {
 		r.meters = st.meters
 		runs[i] = &r.Run
 	}
-	request.Issue(st, runs)
+	return st.perform(request.Issue(st, runs))
+}
+
+// perform performs the short commands of a message. An error ends the receiver.
+func (st *stream) perform(short *request.Sequence) error {
+	for !short.Done() {
+		if !short.First().Latched() {
+			_ = st.flushLarge() // an error ends the stream, but the tasks must still leave the executor
+		}
+		finish := st.execute(st.ctx, short, func() { st.receiveAfter(st.perform(short)) })
+		if finish != nil {
+			finish()
+			return errTakenOver
+		}
+		short.Advance()
+	}
+	return nil
+}
+
+// execute is Sequence.Execute. If a command waits for the disk, another goroutine calls takeOver, and execute
+// returns the function that continues that command.
+func (st *stream) execute(ctx context.Context, s *request.Sequence, takeOver func()) (finish func()) {
+	watch := st.server.deps.Readers.Watch(func() {
+		finish = s.Leave()
+		st.work.Go(takeOver)
+	})
+	defer watch.Close()
+	s.Execute(ctx, st.server.now(), watch)
+	return finish
 }
 
 // ReadNow implements request.MessageShell.
@@ -38,36 +65,37 @@ func (st *stream) WriteTogether(n int, submit func()) {
 	}
 }
 
-// ReadScans implements request.MessageShell. It executes the task sets before it answers any of them, so that
-// their answers share a message.
-func (st *stream) ReadScans(runs []*request.Run, snaps []storage.Snapshot) {
-	ctx, cancel := runs[0].Shell.(*taskRun).limited()
-	defer cancel()
-	leave, err := st.room(ctx, true)
-	if err != nil {
-		return
+// ReadScans implements request.MessageShell.
+func (st *stream) ReadScans(scans *request.Sequence) {
+	for kept := true; kept && !scans.Done(); {
+		kept = st.readSomeScans(scans)
 	}
-	defer leave()
-	for _, r := range runs[:st.executeScans(ctx, runs, snaps)] {
-		r.Executed()
-	}
-	_ = st.flushLarge()
 }
 
-// executeScans executes task sets in one time slice until their answers are large, and returns their number.
-func (st *stream) executeScans(ctx context.Context, runs []*request.Run, snaps []storage.Snapshot) (n int) {
-	s := st.server
-	long := s.timeSlices.begin(ctx, s.access.ownerOfKeys(st.ctx, runs[0].Shell.(*taskRun).first()))
-	defer long.End()
-	if err := long.Checkpoint(); err != nil {
-		return 0
+// readSomeScans executes scans in one time slice until their answers are large, and then sends these. It
+// returns false if another goroutine has taken over the sequence.
+func (st *stream) readSomeScans(scans *request.Sequence) (kept bool) {
+	first := scans.First().Shell.(*taskRun)
+	ctx, cancel := first.limited()
+	defer cancel()
+	leave, err := st.room(ctx, true)
+	defer leave()
+	var finish func()
+	if err == nil {
+		long := st.server.beginLongRead(ctx, st.ctx, first.first())
+		if err = long.Checkpoint(); err == nil {
+			finish = st.execute(ctx, scans, func() { st.ReadScans(scans) })
+		}
+		long.End()
 	}
-	for now, size := s.now(), 0; n < len(runs) && size < flushSize; n++ {
-		r := runs[n].Shell.(*taskRun)
-		r.in(&r.waited)
-		size += r.ExecuteShort(ctx, snaps[n], now)
-		r.in(&r.reading)
-		countTasks(r.meters, r.until, usage.Amount{ReadTime: r.reading}, r.Tasks)
+	switch {
+	case err != nil:
+		scans.Scatter()
+	case finish != nil:
+		finish()
+	default:
+		scans.Advance()
 	}
-	return n
+	_ = st.flushLarge()
+	return finish == nil
 }

@@ -85,7 +85,6 @@ func prewriteIn(regionID uint64, key string) *streamRequest {
 	return cmd
 }
 
-// The get comes after the writes, because its answer may have to wait for the client.
 func TestTheWritesOfAMessageAreSubmittedTogether(t *testing.T) {
 	msg := encodeBatch(t, kvGetCmd(&kvrpcpb.Context{RegionId: 1}, "c", 5), prewriteIn(1, "a"), prewriteIn(2, "b"))
 	c, calls := startTraced(t)
@@ -95,7 +94,7 @@ func TestTheWritesOfAMessageAreSubmittedTogether(t *testing.T) {
 	for len(calls) > 0 {
 		got = append(got, <-calls)
 	}
-	require.Equal(t, strings.Fields("read read ( write write ) read"), got)
+	require.Equal(t, strings.Fields("read read read ( write write )"), got)
 }
 
 func TestTheRawWritesOfAMessageAreSubmittedTogether(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/rawkv"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
+	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/usage"
 	"github.com/shoal-kv/shoal/rpc"
 )
@@ -58,16 +59,9 @@ func (st *stream) gatherRead(batch *callerBatch, c *frame, id uint64, reads *com
 	return nil
 }
 
-// issueReads starts the reads of a message. began is the time at which its handling began. An error ends
-// the stream.
+// issueReads starts the reads of the regions that cannot be read at once. An error ends the stream.
 func (st *stream) issueReads(received time.Time) error {
 	l := &st.callers
-	if len(l.points) == 0 {
-		return nil
-	}
-	if err := st.readNow(received); err != nil {
-		return err
-	}
 	var calls []*readCall
 	for i := range l.points {
 		p := &l.points[i]
@@ -104,50 +98,107 @@ func (s *Server) readNow(at []storage.Target) (snaps []storage.Snapshot, end fun
 // half of it is used, so a value up to that size needs no allocation.
 const valueRoom = 128 << 10
 
-// readNow performs the reads of the regions that can be read at once. An error ends the stream.
-func (st *stream) readNow(received time.Time) error {
+// pointProgress is the state of the reads that the receiver performs itself.
+type pointProgress struct {
+	received time.Time
+	// hold keeps the snapshots and the message, which has the keys.
+	hold storage.Hold
+	// next is the index of the next read. done counts those that the receiver has performed, and blocked is the
+	// time that it has waited for the client.
+	next, done int
+	blocked    time.Duration
+}
+
+// beginPoints takes the snapshots of the regions that can be read at once.
+func (st *stream) beginPoints(received time.Time) *pointProgress {
 	l, s := &st.callers, st.server
 	snaps, end := s.readNow(l.targets)
-	defer end()
 	now := s.now()
 	for i, batch := range l.readers {
 		if snaps[i] != nil {
 			batch.snap = rawkv.At(batch.rules, snaps[i], now)
 		}
 	}
-	values := rpc.Buffers().Get(valueRoom)
+	at := &pointProgress{received: received, hold: storage.Hold{End: end}}
+	if message := l.message; message != nil {
+		message.Ref()
+		at.hold.End = func() { end(); message.Free() }
+	}
+	return at
+}
+
+// readPoints performs the remaining point reads, and then the rest of the message. An error ends the receiver.
+func (st *stream) readPoints(at *pointProgress) error {
+	if err := st.readNow(at); err != nil {
+		return err
+	}
+	if at.done > 0 {
+		took := time.Since(at.received)
+		st.server.metrics.done(rawGet, at.done, took, request.Failure{})
+		st.callers.usage.reads.ReadTime += took - at.blocked
+	}
+	if err := st.issueReads(at.received); err != nil {
+		return err
+	}
+	return st.handleOthers(at.received)
+}
+
+// readNow performs the remaining reads of the regions that can be read at once. An error ends the receiver.
+func (st *stream) readNow(at *pointProgress) error {
+	defer at.hold.Done()
+	l, received, values := &st.callers, at.received, rpc.Buffers().Get(valueRoom)
 	defer rpc.Buffers().Put(values)
-	done, size, used, blocked := 0, 0, 0, time.Duration(0)
-	for i := range l.points {
-		p := &l.points[i]
-		if p.from.snap.Snapshot == nil {
+	watch := st.server.deps.Readers.Watch(func() {
+		st.answerReads(&l.results) // their values are in this goroutine's buffer
+		at.hold.Add()
+		st.work.Go(func() { st.receiveAfter(st.readPoints(at)) })
+	})
+	defer watch.Close()
+	for used := 0; at.next < len(l.points); {
+		if used == 0 {
+			if err := st.flushPoints(at); err != nil {
+				return err
+			}
+		}
+		p := l.points[at.next]
+		snap := p.from.snap
+		if at.next++; snap.Snapshot == nil {
 			continue
 		}
-		result := p.in(&p.from.snap, (*values)[used:])
+		watch.Begin(keyspace.SpaceOf(p.key, p.from.rules.Layout == keyspace.V2))
+		result := p.in(&snap, (*values)[used:])
+		if takenOver := watch.End(); takenOver {
+			st.answerAlone(result, received)
+			return errTakenOver
+		}
 		l.results = append(l.results, result)
 		l.usage.reads.ReadBytes += uint64(len(result.value))
-		if used += len(result.value); used < valueRoom/2 {
-			continue
+		at.done++
+		if used += len(result.value); used >= valueRoom/2 {
+			st.answerReads(&l.results)
+			used = 0
 		}
-		done, size, used = done+len(l.results), size+used, 0
-		st.answerReads(&l.results)
-		if size < flushSize {
-			continue
-		}
-		size = 0
-		full := time.Now()
-		if err := st.flushLarge(); err != nil {
-			return err
-		}
-		blocked += time.Since(full)
 	}
-	if done += len(l.results); done > 0 {
-		st.answerReads(&l.results)
-		took := time.Since(received)
-		s.metrics.done(rawGet, done, took, request.Failure{})
-		l.usage.reads.ReadTime += took - blocked
-	}
+	st.answerReads(&l.results)
 	return nil
+}
+
+// flushPoints is flushLarge between two point reads.
+func (st *stream) flushPoints(at *pointProgress) error {
+	if !st.hasLargeAnswers() {
+		return nil
+	}
+	began := time.Now()
+	defer func() { at.blocked += time.Since(began) }()
+	return st.flush()
+}
+
+// answerAlone answers a read that has waited for the disk.
+func (st *stream) answerAlone(result pointResult, received time.Time) {
+	took := time.Since(received)
+	st.server.metrics.done(rawGet, 1, took, request.Failure{})
+	st.meters.reads.Add(received, usage.Amount{ReadBytes: uint64(len(result.value)), ReadTime: took})
+	st.answerReads(&[]pointResult{result})
 }
 
 // answerReads adds the answers, and empties the list.

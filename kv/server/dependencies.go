@@ -11,6 +11,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/readers"
 	"github.com/shoal-kv/shoal/kv/server/cdc"
 	"github.com/shoal-kv/shoal/kv/server/closedts"
 	"github.com/shoal-kv/shoal/kv/storage"
@@ -27,6 +28,11 @@ type Dependencies struct {
 	Limits    Limits
 	// Cores is the number of cores that the store may use.
 	Cores int
+	// Readers is told of the data engine's reads of files. Without it, a request that waits for the disk delays
+	// the other requests of its stream.
+	Readers *readers.Pool
+	// Engine is the data engine, into whose cache the server prefetches keys. It may be nil.
+	Engine engine.Engine
 	// TTL enables TTL mode: raw values are stored with an expiry. The existing data must have been written in
 	// this mode.
 	TTL bool
@@ -104,6 +110,9 @@ type Dependencies struct {
 
 func (d Dependencies) withDefaults() Dependencies {
 	d.Limits = d.Limits.withDefaults()
+	if d.Readers == nil {
+		d.Readers = new(readers.Pool)
+	}
 	if d.Wall == nil {
 		d.Wall = time.Now
 	}

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 	"golang.org/x/time/rate"
 
+	"github.com/shoal-kv/shoal/kv/readers"
 	"github.com/shoal-kv/shoal/proto/usage"
 )
 
@@ -33,7 +34,7 @@ func TestEachClientGetsALineOfTheSlowLog(t *testing.T) {
 
 func TestALongReadCountsWhileItRuns(t *testing.T) {
 	var counted time.Duration
-	read := newTimeSlices(func() uint64 { return 0 }).begin(t.Context(), "shop")
+	read := newTimeSlices(func() uint64 { return 0 }, new(readers.Pool)).begin(t.Context(), "shop")
 	defer read.End()
 	read.count = func(work time.Duration) { counted += work }
 	read.began, read.waited = time.Now().Add(-time.Hour), 59*time.Minute

@@ -178,12 +178,25 @@ func (r *taskRun) execute(ctx context.Context, snap storage.Snapshot, err error)
 	}
 }
 
+// BeginRead implements request.Shell.
+func (r *taskRun) BeginRead() {
+	r.countLatched()
+	r.in(&r.waited)
+}
+
+// EndRead implements request.Shell.
+func (r *taskRun) EndRead() {
+	before := r.reading
+	r.in(&r.reading)
+	countTasks(r.meters, r.until, usage.Amount{ReadTime: r.reading - before}, r.Tasks)
+}
+
 // executeInSlices is TaskSet.Execute for a task set that needs time slices. Its slice ends before the answers
 // are sent, because the client may receive them slowly. If the task set gets no slice, the snapshot is
 // closed, and the tasks end with err.
 func (r *taskRun) executeInSlices(ctx context.Context, snap storage.Snapshot, now time.Time) (all bool, err error) {
 	req := r.first()
-	long := r.server.timeSlices.begin(ctx, r.server.access.ownerOfKeys(r.ctx, req))
+	long := r.server.beginLongRead(ctx, r.ctx, req)
 	long.count = func(work time.Duration) { r.server.countWork(r.ctx, req, work) }
 	if err = long.Checkpoint(); err != nil {
 		_ = snap.Close() // an error does not invalidate what was read

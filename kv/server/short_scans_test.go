@@ -116,10 +116,10 @@ func TestWhichShortScansContinueAlone(t *testing.T) {
 		s.requireRows(t, 3, 1)
 		require.EqualValues(t, 1, s.alone.Load())
 	})
-	t.Run("the earlier answers are large", func(t *testing.T) {
+	t.Run("none because the earlier answers are large", func(t *testing.T) {
 		s := newScannedRegions(t, flushSize/2)
 		s.scan("b", "b", "b")
 		s.requireRows(t, 3, flushSize/2)
-		require.EqualValues(t, 1, s.alone.Load())
+		require.Zero(t, s.alone.Load())
 	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/shoal-kv/shoal/kv/readers"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/server/service"
 	"github.com/shoal-kv/shoal/proto/keyspace"
@@ -21,6 +22,7 @@ type timeSlices struct {
 	mu      sync.Mutex
 	machine *request.TimeSlices
 	now     func() time.Duration
+	disk    *readers.Pool
 	// watching is set while a timer calls watch. points is the number of point requests at its last call.
 	watching bool
 	points   uint64
@@ -32,10 +34,10 @@ type timeSlices struct {
 // watchEvery is the interval at which point requests are counted while a long read runs.
 const watchEvery = 100 * time.Millisecond
 
-func newTimeSlices(answered func() uint64) *timeSlices {
+func newTimeSlices(answered func() uint64, disk *readers.Pool) *timeSlices {
 	began := time.Now()
 	now := func() time.Duration { return time.Since(began) }
-	return &timeSlices{machine: request.NewTimeSlices(runtime.GOMAXPROCS(0)), now: now, answered: answered}
+	return &timeSlices{machine: request.NewTimeSlices(runtime.GOMAXPROCS(0)), now: now, answered: answered, disk: disk}
 }
 
 // longRead is the context of a read that may take long. It waits at checkpoints until it has a time slice.
@@ -44,6 +46,10 @@ type longRead struct {
 	timeSlices *timeSlices
 	state      request.LongRead
 	woken      chan struct{}
+	owner      string
+	// watch frees the read's place while it waits for the disk, because it then needs no processor.
+	watch *readers.Watch
+	space keyspace.Space
 	// waited is the time that the read has waited for time slices.
 	waited time.Duration
 	// count, if not nil, receives the time that the read has worked since began, in parts. counted is their sum.
@@ -56,9 +62,17 @@ type longRead struct {
 // countEvery is the work after which a long read calls count.
 const countEvery = 5 * time.Millisecond
 
+// beginLongRead begins the read of a request. from is its client's context. The caller must call End.
+func (s *Server) beginLongRead(ctx, from context.Context, req *received) *longRead {
+	r := s.timeSlices.begin(ctx, s.access.ownerOfKeys(from, req))
+	r.space = keyspace.SpaceOf(req.task.Uses.First(), req.req.GetContext().GetApiVersion() == keyspace.V2)
+	return r
+}
+
 // begin begins a read for a client. The caller must call End.
 func (s *timeSlices) begin(ctx context.Context, owner string) *longRead {
-	r := &longRead{Context: ctx, timeSlices: s, woken: make(chan struct{}, 1), began: time.Now()}
+	r := &longRead{Context: ctx, timeSlices: s, woken: make(chan struct{}, 1), began: time.Now(), owner: owner}
+	r.watch, r.space = s.disk.Watch(r.leave), keyspace.NoSpace
 	r.state.Wake = func() { signal(r.woken) } // if ctx has ended, the last signal may still be in the channel
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -68,6 +82,13 @@ func (s *timeSlices) begin(ctx context.Context, owner string) *longRead {
 
 // End gives the read's place to others.
 func (r *longRead) End() {
+	if left := r.watch.End(); !left {
+		r.leave()
+	}
+	r.watch.Close()
+}
+
+func (r *longRead) leave() {
 	r.timeSlices.mu.Lock()
 	defer r.timeSlices.mu.Unlock()
 	r.timeSlices.machine.End(&r.state, r.timeSlices.now())
@@ -81,8 +102,12 @@ func (r *longRead) Checkpoint() error {
 		r.counted += work
 		r.count(work)
 	}
-	s := r.timeSlices
+	s, left := r.timeSlices, r.watch.End()
+	defer r.watch.Begin(r.space)
 	s.mu.Lock()
+	if left {
+		s.machine.Begin(&r.state, r.owner, s.now())
+	}
 	next := s.machine.Check(&r.state, s.now())
 	if !s.watching && s.machine.Running() > 0 {
 		s.watching = true

@@ -104,6 +104,14 @@ func (r writing) write(snap storage.Snapshot, startTS uint64, f func(*mvcc.Txn) 
 	return t.Writes, nil, r.Limits.CheckEntry(request.SizeOf(t.Writes))
 }
 
+// recordsIf returns what a command must prefetch: the records of its keys if it searches them, or nothing.
+func recordsIf(searches bool) request.Load {
+	if !searches {
+		return nil
+	}
+	return mvcc.LoadRecord
+}
+
 // encodeKey returns the encoded form of a user's key, which must be in the region.
 func encodeKey(r *metapb.Region, key []byte) ([]byte, error) {
 	encoded := keys.EncodeBytes(nil, key)

@@ -197,7 +197,10 @@ func (c *kvAtomic) commit(ctx context.Context, snap storage.Snapshot, t *mvcc.Tx
 	v.limit = maxVisitedUnderLatches
 	// An addition fails only if the reads are valid. Otherwise the transaction runs again, and may not add.
 	var failed error
+	ahead := c.Prefetch(c.context, c.written(), recordsIf(!t.Unchanged || slices.ContainsFunc(c.req.Writes, computes)))
+	defer ahead.End()
 	for i := range c.req.Writes {
+		ahead.At(i)
 		w := &c.req.Writes[i]
 		key, err := encodeKey(snap.Region(), w.Key)
 		if err != nil {
@@ -218,6 +221,9 @@ func (c *kvAtomic) commit(ctx context.Context, snap storage.Snapshot, t *mvcc.Tx
 	}
 	return cmp.Or(v.run(ctx), failed)
 }
+
+// computes reports whether a write needs the old value of its key.
+func computes(w atomicpb.Write) bool { return w.Op.Computes() }
 
 // checkOpen returns an error if the transaction has ended on its first key. ended may be nil.
 func checkOpen(t *mvcc.Txn, ended *request.Ended, user, key []byte) error {

@@ -90,6 +90,8 @@ func (c kvBatchGet) read(ctx context.Context, snap storage.Snapshot, v *view) ([
 		}
 		get = func(key []byte) ([]byte, uint64, error) { return v.lastChange(key, gaps) }
 	}
+	ahead := c.Prefetch(c.req.Context, c.req.Keys, mvcc.LoadValue)
+	defer ahead.End()
 	for i, key := range c.req.Keys {
 		if i%request.DeadlineStride == request.DeadlineStride-1 {
 			if err := request.Checkpoint(ctx); err != nil {
@@ -99,6 +101,7 @@ func (c kvBatchGet) read(ctx context.Context, snap storage.Snapshot, v *view) ([
 		if page.size > maxShortAnswer && c.short() {
 			return nil, errLargeAnswer
 		}
+		ahead.At(i)
 		value, commitTS, err := get(key)
 		if err = page.add(key, value, commitTS, err); err != nil {
 			return nil, err

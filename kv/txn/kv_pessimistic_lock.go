@@ -84,7 +84,10 @@ func (c kvPessimisticLock) Execute(ctx context.Context, snap storage.Snapshot, _
 	var blocked *request.Blocked
 	size, onlyNew, unissued := 0, true, uint64(0)
 	writes, refused, err := c.write(snap, c.req.StartVersion, func(t *mvcc.Txn) error {
+		ahead := c.prefetch(t)
+		defer ahead.End()
 		for i, m := range c.req.Mutations { // a repeated key gets the same lock twice
+			ahead.At(i)
 			if err := ctx.Err(); err != nil {
 				return err
 			}
@@ -123,6 +126,14 @@ func (c kvPessimisticLock) Execute(ctx context.Context, snap storage.Snapshot, _
 	return request.Result{
 		Version: c.readsAt(), Writes: writes, Response: c.respond(results), OnlyNewLocks: onlyNew,
 	}, nil
+}
+
+func (c kvPessimisticLock) prefetch(t *mvcc.Txn) request.Prefetcher {
+	load := recordsIf(!t.Unchanged || c.req.CheckExistence)
+	if c.req.ReturnValues {
+		load = mvcc.LoadValue
+	}
+	return c.Prefetch(c.req.Context, request.KeysOf(c.req.Mutations), load)
 }
 
 // respond returns the answer after all keys were locked.

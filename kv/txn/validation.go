@@ -31,6 +31,7 @@ import (
 type validation struct {
 	*mvcc.Txn
 	snap     storage.Snapshot
+	of       *kvAtomic
 	req      *atomicpb.Request
 	commitTS uint64
 	// omits is set if the transaction's scans have skipped the keys of keyspaces.
@@ -41,7 +42,7 @@ type validation struct {
 
 func (c *kvAtomic) validation(snap storage.Snapshot, t *mvcc.Txn, commitTS uint64) *validation {
 	omits := omitsKeyspaces(c.Rules, c.context)
-	return &validation{Txn: t, snap: snap, req: c.req, commitTS: commitTS, omits: omits}
+	return &validation{Txn: t, snap: snap, of: c, req: c.req, commitTS: commitTS, omits: omits}
 }
 
 // run returns a key error if a read that is not also a write is outdated, or may become so.
@@ -49,7 +50,10 @@ func (v *validation) run(ctx context.Context) error {
 	if v.req.ReadAt == 0 {
 		return nil
 	}
+	ahead := v.of.Prefetch(v.of.context, v.req.Keys, mvcc.LoadRecord)
+	defer ahead.End()
 	err := eachKey(ctx, v.snap, v.req.Keys, func(i int, key []byte) error {
+		ahead.At(i)
 		l, err := v.Lock(key)
 		if err != nil {
 			return err

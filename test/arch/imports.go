@@ -36,6 +36,7 @@ var layers = []layer{
 	{"client/keyclient", 2},
 	{"raft", 2},
 	{"kv/engine", 2},
+	{"kv/readers", 2},
 	{"scheduler", 2},
 	{"kv/raftstore", 3},
 	{"kv/storage", 4},

@@ -117,7 +117,9 @@ func (i *iterator) Value() []byte {
 
 func (i *iterator) ValueLen() int { return i.at.Item().ValueSize() }
 
-// Close returns the error of a value that could not be read. Badger does not always notice a damaged table.
+// Err returns the error of a value that could not be read. Badger does not always notice a damaged table.
+func (i *iterator) Err() error { return i.err }
+
 func (i *iterator) Close() error {
 	for _, it := range []*badger.Iterator{i.forward, i.backward} {
 		if it != nil {

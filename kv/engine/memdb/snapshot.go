@@ -131,4 +131,5 @@ func (i *iterator) descend(key []byte) bool {
 func (i *iterator) Key() []byte   { return i.run[i.pos].key }
 func (i *iterator) Value() []byte { return i.run[i.pos].value }
 func (i *iterator) ValueLen() int { return len(i.Value()) }
+func (i *iterator) Err() error    { return nil }
 func (i *iterator) Close() error  { return nil }

@@ -14,6 +14,7 @@ package pebbledb
 
 import (
 	"bytes"
+	"context"
 	stderrors "errors"
 	"fmt"
 	"io"
@@ -37,6 +38,8 @@ type DB struct {
 	pdb   *pebble.DB
 	disk  *disk
 	fault *fault
+	// iterating is the context of iterators.
+	iterating context.Context
 
 	// newest is nil if the engine has no such cache.
 	newest       *newest.Cache
@@ -79,7 +82,7 @@ func Open(opts Options) (*DB, error) {
 	}
 	d := &DB{
 		opts: opts, fault: &fault{onFatal: opts.OnFatal, logger: opts.Logger}, tableTarget: tableTarget,
-		halvedFrom: halvedFrom,
+		halvedFrom: halvedFrom, iterating: opts.iteratorContext(),
 	}
 	d.damage.tables, d.damage.timeout = make(map[string]*damagedTable), L0Patience
 	d.bufs.New = func() any { return new([]byte) }
@@ -87,7 +90,7 @@ func Open(opts Options) (*DB, error) {
 	d.disk = &disk{
 		FS: opts.FS, dir: opts.Dir, fault: d.fault, synced: synced, logger: opts.Logger,
 		makeRoom: opts.MakeRoom, mayCompact: opts.MayCompact, mayReclaim: opts.MayReclaim,
-		short: shortages{logger: opts.Logger}, seldomSynced: opts.SeldomSynced,
+		short: shortages{logger: opts.Logger}, seldomSynced: opts.SeldomSynced, reads: opts.FileReads,
 	}
 	d.reclaim.wake = make(chan struct{}, 1)
 	d.pin.age, d.restDetector.after = pinAge, restAfter

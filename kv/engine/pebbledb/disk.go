@@ -4,6 +4,7 @@ import (
 	"context"
 	stderrors "errors"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -54,6 +55,8 @@ type disk struct {
 	noRoomAt atomic.Int64
 	// seldomSynced is Options.SeldomSynced.
 	seldomSynced bool
+	// reads is Options.FileReads.
+	reads FileReads
 }
 
 // mine reports whether a file lies in the engine's directory. Checkpoints and staged tables lie elsewhere:
@@ -159,7 +162,12 @@ func (d *disk) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if f = sequential(f, opts); isBlob(name) && d.mine(name) {
+	if slices.Contains(opts, vfs.SequentialReadsOption) {
+		f = &sequentialFile{File: f}
+	} else if d.reads != nil {
+		f = reportedFile{f, d.reads}
+	}
+	if isBlob(name) && d.mine(name) {
 		return d.openBlob(f, name)
 	}
 	return f, nil

@@ -1,10 +1,6 @@
 package pebbledb
 
-import (
-	"slices"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
-)
+import "github.com/cockroachdb/pebble/v2/vfs"
 
 // sequentialWindow is the amount that is read at once when a file is read in order.
 const sequentialWindow = 128 << 10
@@ -17,14 +13,6 @@ type sequentialFile struct {
 	window []byte // the file's content from begin on
 	begin  int64
 	next   int64 // the end of the last read
-}
-
-// sequential wraps a file if the options say that it is read in order.
-func sequential(f vfs.File, opts []vfs.OpenOption) vfs.File {
-	if !slices.Contains(opts, vfs.SequentialReadsOption) {
-		return f
-	}
-	return &sequentialFile{File: f}
 }
 
 // ReadAt reads ahead if a read continues at the end of the last one, or a little later: pebble has the blocks

@@ -27,7 +27,7 @@ func TestSequentialFile(t *testing.T) {
 	_, _ = rand.NewChaCha8([32]byte{2}).Read(data) // never fails
 	open := func() (*counting, vfs.File) {
 		c := &counting{File: vfs.NewMemFile(data)}
-		return c, sequential(c, []vfs.OpenOption{vfs.SequentialReadsOption})
+		return c, &sequentialFile{File: c}
 	}
 	check := func(f vfs.File, at, n int) {
 		p := make([]byte, n)
@@ -59,6 +59,4 @@ func TestSequentialFile(t *testing.T) {
 		}
 		check(f, at, rng.IntN(40_000))
 	}
-	plain := vfs.NewMemFile(data)
-	require.Equal(t, plain, sequential(plain, nil))
 }

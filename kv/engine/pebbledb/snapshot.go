@@ -93,7 +93,7 @@ func (s *snapshot) iterateWith(it *pebble.Iterator, over keyrange.Range, filters
 		it.SetBounds(over.Start, over.End)
 		it.ResetStats()
 	} else {
-		it, err = s.snap.NewIter(
+		it, err = s.snap.NewIterWithContext(s.db.iterating,
 			&pebble.IterOptions{LowerBound: over.Start, UpperBound: over.End, PointKeyFilters: filters})
 	}
 	if err != nil {
@@ -246,6 +246,11 @@ func (i *iterator) ValueLen() int {
 	}
 	value := i.it.LazyValue()
 	return value.Len()
+}
+
+func (i *iterator) Err() error {
+	i.keepError()
+	return i.snap.readError(i.err)
 }
 
 func (i *iterator) Close() error {

@@ -158,6 +158,8 @@ type iterator struct {
 	snap *snapshot
 }
 
+func (i iterator) Err() error { return i.snap.judge(i.Iterator.Err()) }
+
 // Close releases the iterator. Damage may have ended the iteration early.
 func (i iterator) Close() error { return i.snap.judge(i.Iterator.Close()) }
 
