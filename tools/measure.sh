@@ -6,6 +6,8 @@
 #   postgresql     its transactions beside PostgreSQL, also with client-go's options; it rewrites nothing
 #   shop           an application's twelve loads beside PostgreSQL and MongoDB, or beside another build; 20 minutes;
 #                  FLAGS=--help explains it
+#   cold           three of these loads beside PostgreSQL, on data of ten times the cache, with 1 ms added to each read
+#                  of the disk; needs strace; ten minutes
 #   regions        writes and transactions in many regions, with raft's work for each; FLAGS="--baseline FILE"
 #   guards         this build beside an earlier one where larger batches could harm: a lone client, the p99, twelve
 #                  stores, and a killed store; FLAGS=FILE names that build; 20 minutes
@@ -34,7 +36,7 @@ compare() { bin/shoal bench compare --turns 5 --rounds 1 --duration 10s --warmup
 
 case $name in
 benchmarks | postgresql | regions | guards | aged | network | growth | encryption | large | aging | scale | client | http | \
-	leases | capped | shop)
+	leases | capped | shop | cold)
 	make -s build
 	;;
 esac
@@ -46,6 +48,10 @@ postgresql)
 regions) tools/bench/benchmarks.sh --only 'large-bank.*|txn-200|raw-500|raw-3000' --results bin/regions.jsonl "$@" ;;
 aged) tools/bench/benchmarks.sh --only 'aged-.*' --results bin/aged.jsonl "$@" ;;
 guards | network | scale | http | leases | shop) "tools/bench/$name.sh" "$@" ;;
+cold)
+	[ $# -gt 0 ] || set -- shoal postgresql
+	CUSTOMERS=600000 CACHE=8 DELAY=1000 LOADS='^(get/64|get-20/16|transfer/64)$' tools/bench/shop.sh "$@"
+	;;
 capped)
 	go build -o bin/zipfgets ./tools/bench/zipfgets
 	tools/bench/capped.sh "$@"

@@ -38,9 +38,10 @@ await() {
 }
 has_printed_or_ended() { grep -qs "$2" "$1" || ! kill -0 "${started[-1]}" 2>/dev/null; }
 
-# start NAME COMMAND... runs a server, with its output in NAME.log.
+# start NAME COMMAND... runs a server, with its output in NAME.log. The words of launcher precede the command.
+launcher=()
 start() {
-	"${@:2}" >"$work/$1.log" 2>&1 &
+	"${launcher[@]}" "${@:2}" >"$work/$1.log" 2>&1 &
 	started+=($!)
 }
 

@@ -25,7 +25,7 @@ start_postgres() {
 		listen_addresses = '127.0.0.1'
 		unix_socket_directories = ''
 		max_connections = $((clients + 20))
-		shared_buffers = 256MB
+		shared_buffers = ${pg_buffers:-256MB}
 		fsync = on
 		synchronous_commit = on
 	END

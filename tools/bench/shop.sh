@@ -5,6 +5,9 @@
 #
 # The environment may set the TURNS (7), the RUN of one figure in seconds (3), a pattern for the LOADS, and the
 # SHOAL_FLAGS of this checkout's playground. pg_config finds PostgreSQL, which should be release 18, and PATH mongod.
+#
+# For data that is larger than the memory, it may set the CUSTOMERS (300000), the CACHE of each store and each PostgreSQL
+# server in MiB, and the DELAY in microseconds that strace adds to each of their reads of a file.
 set -euo pipefail
 export LC_ALL=C
 [[ ${1:-} != -* ]] || { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
@@ -16,6 +19,12 @@ source "$here/clusters.sh"
 source "$here/postgresql.sh"
 needs curl jq column
 declare -A command servers
+if [ -n "${DELAY:-}" ]; then
+	needs strace
+	reads=pread64,preadv,preadv2
+	launcher=(strace -D -f -qq --seccomp-bpf -o /dev/null -e "trace=$reads" -e "inject=$reads:delay_enter=$DELAY")
+fi
+[ -z "${CACHE:-}" ] || pg_buffers=${CACHE}MB
 
 # build_shop CHECKOUT FILE builds the loads with the client of a checkout.
 build_shop() {
@@ -26,7 +35,8 @@ build_shop() {
 
 # start_shop NAME CLIENT [FLAG...] starts a playground, and cuts each of the eight tables into eight regions.
 start_shop() {
-	start_shoal "$1" "${@:3}"
+	echo "${CACHE:+storage.block-cache.capacity = '${CACHE}MiB'}" >"$work/store.toml"
+	start_shoal "$1" --kv.config "$work/store.toml" "${@:3}"
 	await_stores "$1" 3
 	ctl "$1" kv put --txn a 1 >/dev/null
 	retry has_even_stores "$1"
@@ -54,7 +64,7 @@ start_mongodb() {
 shop() {
 	local words
 	read -ra words <<<"${command[$1]}"
-	"${words[0]}" -servers "${servers[$1]}" "${@:3}" "${words[@]:1}" "$2"
+	"${words[0]}" -servers "${servers[$1]}" -customers "${CUSTOMERS:-300000}" "${@:3}" "${words[@]:1}" "$2"
 }
 
 build_shop . "$work/shop"

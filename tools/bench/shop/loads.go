@@ -10,8 +10,9 @@ import (
 
 // The shop begins with as many items as customers. A customer has a balance, and an item has a stock. An
 // order takes one piece of each of its items, and each piece costs 1.
+var customers int64 = 300_000
+
 const (
-	customers     = 300_000
 	initialAmount = 1_000_000
 	// rowSize is that of a customer or an item, of which the amount has 8 bytes.
 	rowSize = 128
@@ -44,7 +45,7 @@ type totals struct{ balances, stock, orders, lines, users, addresses int64 }
 const orderLines = 8
 
 func (t totals) check() error {
-	const initial = customers * initialAmount
+	initial := customers * initialAmount
 	if t.balances != initial-t.lines || t.stock != initial-t.lines || t.lines != orderLines*t.orders ||
 		t.users != t.addresses {
 		return fmt.Errorf("the totals do not agree: %+v", t)

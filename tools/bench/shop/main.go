@@ -25,6 +25,7 @@ func main() {
 	var t timing
 	flag.DurationVar(&t.warmup, "warmup", time.Second, "how long a load runs before it is measured")
 	flag.DurationVar(&t.duration, "duration", 3*time.Second, "how long it is measured")
+	flag.Int64Var(&customers, "customers", customers, "the number of customers and of items, a multiple of 1000")
 	servers := flag.String("servers", "", "the servers' process IDs, with spaces between them, for their CPU time")
 	flag.Usage = func() { fmt.Fprint(os.Stderr, usage); flag.PrintDefaults() }
 	flag.Parse()

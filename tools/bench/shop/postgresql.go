@@ -32,7 +32,7 @@ func (s postgresShop) fill(ctx context.Context) error {
 		return err
 	}
 	for _, table := range []string{"customers", "items"} {
-		rows := pgx.CopyFromSlice(customers, func(id int) ([]any, error) {
+		rows := pgx.CopyFromSlice(int(customers), func(id int) ([]any, error) {
 			return []any{id, initialAmount, random(padSize)}, nil
 		})
 		if _, err := s.pool.CopyFrom(ctx, pgx.Identifier{table}, []string{"id", "amount", "pad"}, rows); err != nil {
