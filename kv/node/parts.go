@@ -113,7 +113,7 @@ func (n *Node) serverDependencies(reg prometheus.Registerer, m *raftstore.Metric
 	return server.Dependencies{
 		ClusterID: n.identity.ClusterId, StoreID: n.identity.StoreId, Limits: serverLimits(n.cfg), Cores: n.cores,
 		TTL: n.cfg.Storage.EnableTTL, Wall: n.wall, BackupWall: n.copyTime, OnExpired: n.hintExpired,
-		Readers: &n.engines.readers, Engine: n.engines.dataEngine,
+		Disk:     server.Disk{Readers: &n.engines.readers, Engine: n.engines.dataEngine},
 		Registry: reg, Logger: n.logger, LogTime: m.LogTime,
 		Access:     n.access(),
 		Overloaded: n.memory.check,

@@ -10,8 +10,8 @@ import (
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
-// waitFor begins a step that reads some bytes, and reports whether the pool has let it wait alone. end ends the
-// step.
+// waitFor begins a step that reads some bytes, and reports whether the pool has let it wait alone. end ends
+// the step.
 func waitFor(p *Pool, owner keyspace.Space, bytes int) (placed bool, end func()) {
 	calls := make(chan struct{}, 1)
 	w := p.Watch(func() { calls <- struct{}{} })

@@ -18,8 +18,8 @@ type MessageShell interface {
 }
 
 // Issue begins the runs of a message, and returns the sequence of the short ones that can read at once. The
-// caller must perform it. The runs that write come first, because the others may have to wait until the client
-// reads their answers.
+// caller must perform it. The runs that write come first, because the others may have to wait until the
+// client reads their answers.
 func Issue(shell MessageShell, runs []*Run) *Sequence {
 	slices.SortStableFunc(runs, func(a, b *Run) int {
 		if a.Latched() == b.Latched() {
@@ -50,9 +50,9 @@ func Issue(shell MessageShell, runs []*Run) *Sequence {
 	return newSequence(shell, readers)
 }
 
-// newSequence returns the sequence of those runs whose snapshots are ready. The others continue alone. All are
-// at the step Read. T7: a snapshot from before that step could lack a write that has ended before the start of
-// a task, and for which the task therefore does not wait.
+// newSequence returns the sequence of those runs whose snapshots are ready. The others continue alone. All
+// are at the step Read. T7: a snapshot from before that step could lack a write that has ended before the
+// start of a task, and for which the task therefore does not wait.
 func newSequence(shell MessageShell, runs []*Run) *Sequence {
 	targets := make([]storage.Target, len(runs))
 	for i, r := range runs {

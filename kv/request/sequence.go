@@ -38,9 +38,9 @@ func (s *Sequence) Done() bool { return len(s.runs) == 0 }
 // First returns the first run of a sequence that is not done.
 func (s *Sequence) First() *Run { return s.runs[0] }
 
-// Execute executes the commands of the runs with latches, or else those of the readers until their answers are
-// large. now is a time after the sequence has begun. It returns false if a command has left: then the caller
-// must not touch the sequence any more.
+// Execute executes the commands of the runs with latches, or else those of the readers until their answers
+// are large. now is a time after the sequence has begun. It returns false if a command has left: then the
+// caller must not touch the sequence any more.
 func (s *Sequence) Execute(ctx context.Context, now time.Time, w Watch) (kept bool) {
 	latched, shared := s.First().Latched(), new(sharedSnapshot)
 	defer func() { _ = shared.end() }()
@@ -59,7 +59,8 @@ func (s *Sequence) Execute(ctx context.Context, now time.Time, w Watch) (kept bo
 			}
 			s.size += size
 		}
-		if r.Shell.EndRead(); r.executed < len(r.Tasks) {
+		r.Shell.EndRead()
+		if r.executed < len(r.Tasks) {
 			break
 		}
 	}
@@ -93,7 +94,8 @@ func (s *Sequence) Leave() (finish func()) {
 func (s *Sequence) Advance() {
 	var writers []*Run
 	for _, r := range s.runs[:s.executed] {
-		if r.Executed(); r.advanceToWrite() {
+		r.Executed()
+		if r.advanceToWrite() {
 			writers = append(writers, r)
 		}
 	}

@@ -42,7 +42,7 @@ func (st *stream) perform(short *request.Sequence) error {
 // execute is Sequence.Execute. If a command waits for the disk, another goroutine calls takeOver, and execute
 // returns the function that continues that command.
 func (st *stream) execute(ctx context.Context, s *request.Sequence, takeOver func()) (finish func()) {
-	watch := st.server.deps.Readers.Watch(func() {
+	watch := st.server.deps.Disk.Readers.Watch(func() {
 		finish = s.Leave()
 		st.work.Go(takeOver)
 	})

@@ -127,7 +127,8 @@ func (st *stream) beginPoints(received time.Time) *pointProgress {
 	return at
 }
 
-// readPoints performs the remaining point reads, and then the rest of the message. An error ends the receiver.
+// readPoints performs the remaining point reads, and then the rest of the message. An error ends the
+// receiver.
 func (st *stream) readPoints(at *pointProgress) error {
 	if err := st.readNow(at); err != nil {
 		return err
@@ -148,7 +149,7 @@ func (st *stream) readNow(at *pointProgress) error {
 	defer at.hold.Done()
 	l, received, values := &st.callers, at.received, rpc.Buffers().Get(valueRoom)
 	defer rpc.Buffers().Put(values)
-	watch := st.server.deps.Readers.Watch(func() {
+	watch := st.server.deps.Disk.Readers.Watch(func() {
 		st.answerReads(&l.results) // their values are in this goroutine's buffer
 		at.hold.Add()
 		st.work.Go(func() { st.receiveAfter(st.readPoints(at)) })

@@ -28,11 +28,7 @@ type Dependencies struct {
 	Limits    Limits
 	// Cores is the number of cores that the store may use.
 	Cores int
-	// Readers is told of the data engine's reads of files. Without it, a request that waits for the disk delays
-	// the other requests of its stream.
-	Readers *readers.Pool
-	// Engine is the data engine, into whose cache the server prefetches keys. It may be nil.
-	Engine engine.Engine
+	Disk  Disk
 	// TTL enables TTL mode: raw values are stored with an expiry. The existing data must have been written in
 	// this mode.
 	TTL bool
@@ -110,8 +106,8 @@ type Dependencies struct {
 
 func (d Dependencies) withDefaults() Dependencies {
 	d.Limits = d.Limits.withDefaults()
-	if d.Readers == nil {
-		d.Readers = new(readers.Pool)
+	if d.Disk.Readers == nil {
+		d.Disk.Readers = new(readers.Pool)
 	}
 	if d.Wall == nil {
 		d.Wall = time.Now

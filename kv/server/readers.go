@@ -3,16 +3,26 @@ package server
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/readers"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
-// newPrefetcher is request.Rules.NewPrefetcher. It loads from the engine itself, because the command's snapshot
-// serves only one goroutine, and would count each key twice in its region's load.
+// Disk is what a server needs to let its reads overlap. Without it, a request that waits for the disk delays
+// the other requests of its stream.
+type Disk struct {
+	// Readers is told of the data engine's reads of files.
+	Readers *readers.Pool
+	// Engine is the data engine, into whose cache the server prefetches keys.
+	Engine engine.Engine
+}
+
+// newPrefetcher is request.Rules.NewPrefetcher. It loads from the engine itself, because the command's
+// snapshot serves only one goroutine, and would count each key twice in its region's load.
 func (s *Server) newPrefetcher(owner keyspace.Space, keys [][]byte, load request.Load) request.Prefetcher {
-	return s.deps.Readers.Prefetch(owner, len(keys), func(i int) {
-		snap := s.deps.Engine.NewSnapshot()
+	return s.deps.Disk.Readers.Prefetch(owner, len(keys), func(i int) {
+		snap := s.deps.Disk.Engine.NewSnapshot()
 		load(snap, keys[i])
 		_ = snap.Close() // nothing that was read is used
 	})

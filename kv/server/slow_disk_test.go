@@ -99,7 +99,7 @@ func onSlowDisk(t *testing.T, test func(t *testing.T, c *batchClient)) {
 			mustPut(t, s, engine.Default, key, key)
 			commitDirectly(t, s, key, key, 10)
 		}
-		_, conn := startInBubble(t, s, Dependencies{Readers: &disk.pool, Engine: disk})
+		_, conn := startInBubble(t, s, Dependencies{Disk: Disk{Readers: &disk.pool, Engine: disk}})
 		c := newBatchClient(t, conn)
 		c.ask(kvGetCmd(nil, "hot", 20)) // the first get searches for all locks
 		test(t, c)

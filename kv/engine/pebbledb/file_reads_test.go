@@ -11,7 +11,8 @@ import (
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
-// heldReads passes on the size of each read that begins, and holds the reads of files until release is closed.
+// heldReads passes on the size of each read that begins, and holds the reads of files until release is
+// closed.
 type heldReads struct {
 	holding atomic.Bool
 	begun   chan int
