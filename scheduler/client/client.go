@@ -7,6 +7,9 @@
 // more than once, and every call here tolerates that. The client returns other errors: the error in an
 // answer's header as an *Error or one of the values below.
 //
+// A leader that hangs fails no call. So while an attempt is slow, the client asks the other members whether
+// one of them leads, and abandons the attempt only then (slow.go).
+//
 // Region heartbeats are best effort. Only the newest one of each region waits, in a bounded queue, for the
 // goroutine that owns the stream. Whenever a stream is opened, the client asks the store to report all its
 // leaders again, because a new leader of the schedulers knows only what stores report, and heartbeats on the
@@ -38,6 +41,9 @@ const (
 	minBackoff  = 20 * time.Millisecond
 	maxBackoff  = 500 * time.Millisecond
 	tellWaiting = 3 * time.Second // interval at which New logs that it is still waiting
+	// slowAfter is the time without an answer after which the client also asks other members. askEvery is the
+	// longest pause between two requests for a caller that waits.
+	slowAfter, askEvery = 500 * time.Millisecond, 100 * time.Millisecond
 )
 
 // The scheduler's errors to which a store reacts.
@@ -70,8 +76,11 @@ type Client struct {
 	// strangers has the other cluster that was last logged for an address. Searches repeat many times a second.
 	strangers sync.Map
 
-	mu           sync.Mutex // guards the fields below; not held during calls
-	leader       string     // "" while unknown
+	mu sync.Mutex // guards leader and trusted; not held during calls
+	// leader is the last known leader, or nil. trusted is false if the next call must search first.
+	leader  *leader
+	trusted bool
+
 	finding      sync.Mutex
 	heartbeat    *heartbeats
 	timestamps   timestamps
@@ -129,7 +138,9 @@ func (c *Client) ClusterID() uint64 { return c.clusterID }
 
 // Close ends the heartbeat stream and all calls, and waits for the goroutines of Start.
 func (c *Client) Close() {
+	c.mu.Lock() // so that countSlow starts no goroutine during Wait
 	c.cancel()
+	c.mu.Unlock()
 	c.running.Wait()
 	c.conns.Close()
 }
@@ -147,21 +158,21 @@ func call[T any](ctx context.Context, c *Client, do func(context.Context, pdpb.P
 func callOn[T any](ctx context.Context, c *Client, do func(context.Context, *grpc.ClientConn) (T, error)) (T, error) {
 	var none T
 	var why error
-	pauses := wait.Backoff{First: minBackoff, Longest: maxBackoff}
+	pauses := wait.Backoff{First: minBackoff, Longest: askEvery}
 	for {
-		conn, addr, err := c.leaderConn(ctx)
+		conn, l, err := c.leaderConn(ctx)
 		if err == nil {
-			attempt, cancel := context.WithTimeout(ctx, attemptBy)
+			attempt, end := c.beginAttempt(ctx, l)
 			var res T
 			res, err = do(attempt, conn)
-			cancel()
+			end()
 			if err == nil {
 				return res, nil
 			}
 			if !mendable(err) {
 				return none, err
 			}
-			c.forgetLeader(addr)
+			c.forgetLeader(l)
 		}
 		if why == nil || ctx.Err() == nil { // if ctx ended the attempt, the previous error explains more
 			why = err

@@ -91,20 +91,20 @@ func (c *Client) Start(onResponse func(*pdpb.RegionHeartbeatResponse), onReconne
 	})
 }
 
-// stream opens one stream and serves it until it breaks.
+// stream opens one stream and serves it until it breaks, or another leader is found.
 func (c *Client) stream(onResponse func(*pdpb.RegionHeartbeatResponse), onReconnect func()) error {
-	ctx, cancel := context.WithCancel(c.ctx)
-	defer cancel()
-	conn, addr, err := c.leaderConn(ctx)
+	conn, l, err := c.leaderConn(c.ctx)
 	if err != nil {
 		return err
 	}
+	ctx, cancel := context.WithCancel(l.ctx)
+	defer cancel()
 	stream, err := pdpb.NewPDClient(conn).RegionHeartbeat(ctx)
 	if err != nil {
-		c.forgetLeader(addr)
+		c.forgetLeader(l)
 		return err
 	}
-	c.log.Info("reporting regions to the scheduler", zap.String("leader", addr))
+	c.log.Info("reporting regions to the scheduler", zap.String("leader", l.addr))
 	broken := make(chan error, 1)
 	var receiving sync.WaitGroup
 	receiving.Go(func() { broken <- c.receive(stream, onResponse) })
@@ -113,14 +113,14 @@ func (c *Client) stream(onResponse func(*pdpb.RegionHeartbeatResponse), onReconn
 	for {
 		for _, req := range c.heartbeat.take() {
 			if err := stream.Send(req); err != nil {
-				c.forgetLeader(addr)
+				c.forgetLeader(l)
 				return <-broken // Recv returns the reason, Send does not
 			}
 		}
 		select {
 		case <-c.heartbeat.wake:
 		case err := <-broken:
-			c.forgetLeader(addr)
+			c.forgetLeader(l)
 			return err
 		}
 	}

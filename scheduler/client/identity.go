@@ -33,8 +33,8 @@ func (c *Client) Introduce(ctx context.Context, store registration.Seeker) {
 	if store.ClusterID == c.clusterID {
 		return
 	}
-	if _, leader, err := c.leaderConn(ctx); err == nil {
-		_, _ = c.requestLeader(ctx, leader) // the store's own error matters more than this one
+	if _, l, err := c.leaderConn(ctx); err == nil {
+		c.askMember(ctx, l.addr, c.header()) // the store's own error matters more than this one
 	}
 }
 

@@ -82,20 +82,20 @@ func (c *Client) followMembers() {
 // refreshMembers replaces the learned members by those in the leader's answer. It keeps the configured
 // endpoints.
 func (c *Client) refreshMembers(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, attemptBy)
-	defer cancel()
-	conn, addr, err := c.leaderConn(ctx)
+	conn, l, err := c.leaderConn(ctx)
 	if err != nil {
 		return err
 	}
+	ctx, end := c.beginAttempt(ctx, l)
+	defer end()
 	res, err := pdpb.NewPDClient(conn).GetMembers(ctx, &pdpb.GetMembersRequest{Header: c.header()})
 	if err != nil {
-		c.forgetLeader(addr)
+		c.forgetLeader(l)
 		return err
 	}
 	listed := clientAddresses(res)
-	if res.GetHeader().GetClusterId() != c.clusterID || !slices.Contains(listed, addr) {
-		c.forgetLeader(addr) // the member was removed, or another one has its address now
+	if res.GetHeader().GetClusterId() != c.clusterID || !slices.Contains(listed, l.addr) {
+		c.forgetLeader(l) // the member was removed, or another one has its address now
 		return nil
 	}
 	c.members.Learn(c.clusterID, listed, true)
