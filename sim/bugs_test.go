@@ -237,29 +237,9 @@ var bugs = []bug{
 		broken: `return &IDs{last: saved - min(saved, window), saved: saved, window: max(window, 1)}`,
 	},
 	{
-		name: "timestamps-after-the-lease", pitfall: "P1", file: "scheduler/oracle/timestamps.go",
-		old:    `	if !now.Before(leaseEnd) {`,
-		broken: `	if false {`,
-	},
-	{
 		name: "grant-answered-after-the-lease", pitfall: "P1", file: "scheduler/machine/sequencer.go",
 		old:    `	if r.err == nil && r.Kind == Allocation && !now.Before(leaseEnd) {`,
 		broken: `	if r.err == nil && r.Kind == Allocation && now.IsZero() {`,
-	},
-	{
-		name: "lease-never-looked-at", pitfall: "P1, P2", file: "scheduler/oracle/ids.go",
-		old:    `	if !now.Before(leaseEnd) {`,
-		broken: `	if false {`,
-		also: &bug{
-			file:   "scheduler/oracle/timestamps.go",
-			old:    `	if !now.Before(leaseEnd) {`,
-			broken: `	if false {`,
-			also: &bug{
-				file:   "scheduler/machine/sequencer.go",
-				old:    `	if r.err == nil && r.Kind == Allocation && !now.Before(leaseEnd) {`,
-				broken: `	if r.err == nil && r.Kind == Allocation && now.IsZero() {`,
-			},
-		},
 	},
 	{
 		name: "bounds-forgotten-at-failover", pitfall: "P1, P2", file: "scheduler/machine/load.go",
@@ -280,6 +260,21 @@ var bugs = []bug{
 		name: "leader-key-removed-within-its-lease", pitfall: "P1", file: "scheduler/election/election.go",
 		old:    `return l.Now.Sub(c.since) > lease+lease/driftShare`,
 		broken: `return lease > 0`,
+	},
+	{
+		name: "successor-waits-for-its-own-lease", pitfall: "P1", file: "scheduler/election/election.go",
+		old:    `lease := cmp.Or(l.Lease, max(c.Lease, earlierLease))`,
+		broken: `lease := cmp.Or(c.Lease, earlierLease)`,
+	},
+	{
+		name: "successor-waits-for-half-a-lease", pitfall: "P1", file: "scheduler/election/election.go",
+		old:    `return l.Now.Sub(c.since) > lease+lease/driftShare`,
+		broken: `return l.Now.Sub(c.since) > lease/2`,
+	},
+	{
+		name: "lapsed-lease-renewed-unasked", pitfall: "P1", file: "scheduler/election/renewal.go",
+		old:    `	case !r.Read:`,
+		broken: "	case !r.Deposed:\n		return Extend, \"\"\n	case !r.Read:",
 	},
 	{
 		name: "scheduler-lease-too-long", pitfall: "P1", file: "scheduler/election/election.go",

@@ -47,8 +47,10 @@ const (
 	firstScheduler = 101
 	founderID      = 191
 	clusterID      = 7
-	// schedulerLease and timestampWindow are the product's defaults.
-	schedulerLease  = election.DefaultLease
+	// longLease is the lease of the third scheduler, and the default of release 0.7.0. The others have the
+	// product's default.
+	longLease = 2 * time.Second
+	// timestampWindow is the product's default.
 	timestampWindow = 3 * time.Second
 	// founding limits the time for the group's answers before a store exists.
 	founding = 30 * time.Second
@@ -60,7 +62,11 @@ func newSchedulers(c *Cluster) *schedulers {
 		founder: c.w.NewProcess(founderID, "founder"),
 	}
 	for i := range max(1, c.cfg.Schedulers) {
-		g.members = append(g.members, &scheduler{g: g, p: c.w.NewProcess(firstScheduler+i, schedulerName(i+1))})
+		s := &scheduler{g: g, p: c.w.NewProcess(firstScheduler+i, schedulerName(i+1)), lease: election.DefaultLease}
+		if i == 2 {
+			s.lease = longLease
+		}
+		g.members = append(g.members, s)
 	}
 	g.etcd = newEtcd(g)
 	for i := range probeCount {
@@ -73,8 +79,9 @@ func schedulerName(id int) string { return fmt.Sprintf("scheduler-%d", id) }
 
 // scheduler is one process of the group.
 type scheduler struct {
-	g *schedulers
-	p *world.Process
+	g     *schedulers
+	p     *world.Process
+	lease time.Duration
 	// key is the leader key in the view of this member's etcd, which is slightly outdated, and more so when the
 	// member is cut off.
 	key leaderKey
@@ -101,7 +108,7 @@ func (g *schedulers) start() {
 // founded is called when the first store starts. From then on etcd may be slow, and the probes run.
 func (g *schedulers) founded() {
 	if g.etcd.hiccups == 0 {
-		g.etcd.hiccups = 0.003
+		g.etcd.hiccups = 0.001
 		for _, p := range g.probes {
 			p.start()
 		}
@@ -113,7 +120,7 @@ func (s *scheduler) start() {
 		return
 	}
 	s.p.Start()
-	s.candidate = election.Candidate{Lease: schedulerLease}
+	s.candidate = election.Candidate{Lease: s.lease}
 	s.leadsEtcd, s.moves, s.looked, s.knows, s.term = false, 0, 0, nil, nil
 	s.p.Soon(world.Between(s.g.etcd.rng, 0, campaignEvery), s.campaign)
 }
@@ -165,7 +172,7 @@ func (g *schedulers) power(on bool) {
 // leading returns the term that is being served at present, or nil.
 func (g *schedulers) leading() *schedulerTerm {
 	for _, s := range g.members {
-		if t := s.term; t != nil && s.p.Up() && t.serves() && t.holds() {
+		if t := s.term; t != nil && s.p.Up() && t.serves() && t.ownsKey() {
 			return t
 		}
 	}

@@ -28,7 +28,11 @@ type grants struct {
 
 type floor struct{ stamp, id uint64 }
 
+// grantStamps and grantIDs ignore a term that has lost its key: answered checks that its values are dropped.
 func (f *grants) grantStamps(t *schedulerTerm, ts stamps) {
+	if !t.ownsKey() {
+		return
+	}
 	if ts.first <= f.granted.stamp {
 		t.s.g.c.violate("%s grants timestamps %s to %s, although %s was granted before", t.s.p.Name, stamp(ts.first),
 			stamp(ts.last), stamp(f.granted.stamp))
@@ -37,6 +41,9 @@ func (f *grants) grantStamps(t *schedulerTerm, ts stamps) {
 }
 
 func (f *grants) grantIDs(t *schedulerTerm, ids idRange) {
+	if !t.ownsKey() {
+		return
+	}
 	if ids.first <= f.granted.id {
 		t.s.g.c.violate("%s grants ids %d to %d, although %d was granted before", t.s.p.Name, ids.first, ids.last,
 			f.granted.id)
@@ -44,17 +51,20 @@ func (f *grants) grantIDs(t *schedulerTerm, ids idRange) {
 	f.granted.id = max(f.granted.id, ids.last)
 }
 
-// answered checks a timestamp or ID that a scheduler is about to send: its lease is valid by its own clock,
-// so no other scheduler may lead.
-func (f *grants) answered(t *schedulerTerm) {
-	g := t.s.g
-	if now := g.etcd.leader; now.revision != t.revision {
-		who := "nobody"
-		if now.revision != 0 {
-			who = now.holder.p.Name
-		}
-		g.c.violate("%s answers with a grant, %s before the end of its lease by its clock, although its leader key of revision %d is gone: %s leads (revision %d)",
-			t.s.p.Name, t.end.Sub(t.s.now()), t.revision, who, now.revision)
+// answered checks a timestamp or ID that a scheduler is about to send. owned reports whether the leader key
+// was the term's own after the allocation.
+func (f *grants) answered(t *schedulerTerm, owned bool) {
+	if !owned {
+		t.s.g.c.violate("%s answers with a grant, although its leader key of revision %d was gone when it checked its lease",
+			t.s.p.Name, t.revision)
+	}
+}
+
+// checkDeposed checks a scheduler whose leader key is about to be deleted: it must not rely on its lease.
+func (s *scheduler) checkDeposed() {
+	if t := s.term; t != nil && s.p.Up() && t.ownsKey() && t.holds() {
+		s.g.c.violate("the leader key of %s is deleted %s before the end of its lease by its clock", s.p.Name,
+			t.end.Sub(s.now()))
 	}
 }
 

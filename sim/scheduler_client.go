@@ -13,7 +13,8 @@ import (
 	"github.com/shoal-kv/shoal/sim/world"
 )
 
-// These are the delays of scheduler/client.
+// These are the timeouts of scheduler/client. The model's pauses are longer, and it does not ask other members
+// during an attempt, so it stays longer with a former leader.
 const (
 	askMemberBy = 2 * time.Second
 	attemptBy   = 5 * time.Second
@@ -181,12 +182,12 @@ func (g *schedulers) requestSplit(from *world.Process, region *metapb.Region, pa
 ) {
 	g.client(from).call(attemptBy, func(t *schedulerTerm, answer func(any)) {
 		var list []machine.SplitIDs
-		t.allocate(func(at machine.Now) (save *machine.Save, err error) {
-			if list, save, err = t.m.Split(region, parts, at); len(list) > 0 {
+		t.allocate(func(machine.Now) (save *machine.Save, err error) {
+			if list, save, err = t.m.Split(region, parts); len(list) > 0 {
 				t.s.g.grants.grantIDs(t, idRange{list[0].Region, list[parts-1].Region + uint64(len(region.Peers))})
 			}
 			return save, err
-		}, func(err error) { t.answer(list, err, answer) })
+		}, func(err error) { reply(list, err, answer) })
 	}, func(res any) {
 		list, _ := res.([]machine.SplitIDs)
 		done(list)

@@ -41,7 +41,8 @@ type leaderKey struct {
 }
 
 type etcdLease struct {
-	id int64
+	id  int64
+	ttl time.Duration
 	// ends is a reading of the leading member's monotonic clock.
 	ends int64
 }
@@ -154,9 +155,10 @@ func (e *etcd) elect() {
 	e.lead = candidates[e.rng.IntN(len(candidates))]
 	e.moves++
 	e.quorumAt = e.g.c.w.Now()
-	e.electionTimeout = world.Between(e.rng, etcdElectionTimeout, 2*etcdElectionTimeout)
+	// Followers whose connections break elect the next leader at once, although the old one may be alive.
+	e.electionTimeout = pick(e.rng, 0, world.Between(e.rng, etcdElectionTimeout, 2*etcdElectionTimeout))
 	for i := range e.leases {
-		e.leases[i].ends = e.lead.p.Monotonic() + int64(schedulerLease+etcdElectionTimeout)
+		e.leases[i].ends = e.lead.p.Monotonic() + int64(e.leases[i].ttl+etcdElectionTimeout)
 	}
 	e.g.c.w.Trace.Add(world.Scheduler, e.lead.p, []byte("etcd"))
 	e.g.c.w.Trace.Tell(world.Scheduler, e.lead.p, nil, "leads etcd")
@@ -176,13 +178,13 @@ func (e *etcd) expire() {
 // dropKey removes the leader key if it belongs to the lease.
 func (e *etcd) dropKey(lease int64) {
 	if e.leader.revision != 0 && e.leader.lease == lease {
-		e.leader = leaderKey{}
+		e.remove(e.leader.revision)
 	}
 }
 
-func (e *etcd) grant() int64 {
+func (e *etcd) grant(ttl time.Duration) int64 {
 	e.revision++
-	e.leases = append(e.leases, etcdLease{e.revision, e.lead.p.Monotonic() + int64(schedulerLease)})
+	e.leases = append(e.leases, etcdLease{e.revision, ttl, e.lead.p.Monotonic() + int64(ttl)})
 	return e.revision
 }
 
@@ -190,7 +192,7 @@ func (e *etcd) grant() int64 {
 func (e *etcd) keepAlive(lease int64) any {
 	for i := range e.leases {
 		if e.leases[i].id == lease {
-			e.leases[i].ends = e.lead.p.Monotonic() + int64(schedulerLease)
+			e.leases[i].ends = e.lead.p.Monotonic() + int64(e.leases[i].ttl)
 			return true
 		}
 	}
@@ -214,7 +216,8 @@ func (e *etcd) create(holder *scheduler, lease int64) int64 {
 
 // remove deletes the leader key if it has this revision.
 func (e *etcd) remove(revision int64) {
-	if e.leader.revision == revision {
+	if revision != 0 && e.leader.revision == revision {
+		e.leader.holder.checkDeposed()
 		e.leader = leaderKey{}
 	}
 }

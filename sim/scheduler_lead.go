@@ -9,19 +9,23 @@ import (
 )
 
 // These are the delays of scheduler/meta. Only the campaign is slower, which makes the simulation cheaper.
+// renewBy is shorter than a renewal's timeout, because the model does not repeat a lost request.
 const (
 	campaignEvery  = 200 * time.Millisecond
 	electionCallBy = 3 * time.Second
 	writeBy        = 10 * time.Second
-	renewEvery     = schedulerLease / 6
+	campaignSoon   = 20 * time.Millisecond
+	renewBy        = time.Second
 )
+
+func (s *scheduler) renewEvery() time.Duration { return s.lease / election.RenewalsPerLease }
 
 // handleElection handles a report about etcd's leader, unless a newer report has arrived.
 func (s *scheduler) handleElection(leads bool, moves int) {
 	if moves > s.moves {
 		s.moves, s.leadsEtcd = moves, leads
-		if t := s.term; t != nil && !leads {
-			t.lose("its etcd no longer leads")
+		if t := s.term; t != nil {
+			t.lose("etcd has elected a leader")
 		}
 	}
 }
@@ -29,15 +33,19 @@ func (s *scheduler) handleElection(leads bool, moves int) {
 // campaign checks the leader key that this member's etcd has, and repeats this until the member leads.
 func (s *scheduler) campaign() {
 	e, key := s.g.etcd, s.key
-	again := func() { s.p.After(campaignEvery, s.campaign) }
+	every := campaignEvery
+	if s.leadsEtcd {
+		every = campaignSoon
+	}
+	again := func() { s.p.After(every, s.campaign) }
 	look := election.Look{
-		Held: key.revision != 0, Revision: key.revision, Own: key.holder == s, Lease: schedulerLease,
+		Held: key.revision != 0, Revision: key.revision, Own: key.holder == s,
 		LeadsEtcd: s.leadsEtcd, Moved: s.looked != s.moves, Now: s.now(),
 	}
 	s.looked = s.moves
 	s.knows = nil
 	if look.Held && !look.Own {
-		s.knows = key.holder
+		s.knows, look.Lease = key.holder, key.holder.lease
 	}
 	switch s.candidate.Decide(look) {
 	case election.Take:
@@ -54,7 +62,7 @@ func (s *scheduler) campaign() {
 func (s *scheduler) take(again func()) {
 	e := s.g.etcd
 	began := s.now()
-	e.ask(s, electionCallBy, func() any { return e.grant() }, func(res any) {
+	e.ask(s, electionCallBy, func() any { return e.grant(election.KeyTTL(s.lease)) }, func(res any) {
 		lease, ok := res.(int64)
 		if !ok {
 			again()
@@ -63,17 +71,17 @@ func (s *scheduler) take(again func()) {
 		e.ask(s, electionCallBy, func() any { return e.create(s, lease) }, func(res any) {
 			revision, _ := res.(int64)
 			if revision == 0 {
-				e.ask(s, renewEvery, func() any { e.revoke(lease); return true }, func(any) {})
+				e.ask(s, renewBy, func() any { e.revoke(lease); return true }, func(any) {})
 				again()
 				return
 			}
 			s.knows = s
 			s.term = &schedulerTerm{
-				s: s, revision: revision, lease: lease, end: election.Begun(began, schedulerLease),
+				s: s, revision: revision, lease: lease, end: election.Begun(began, s.lease),
 				streams: make(map[uint64]*link), seen: make(map[uint64]epoch),
 			}
 			s.term.sequencer.t, s.term.stamps.t = s.term, s.term
-			s.p.After(renewEvery, s.term.renew)
+			s.p.After(s.renewEvery(), s.term.renew)
 			s.term.load()
 		})
 	})
@@ -85,7 +93,7 @@ func (t *schedulerTerm) renew() {
 	asked, moves := s.now(), s.moves
 	again := func() {
 		if !election.Abandoned(t.end, s.now()) {
-			s.p.After(renewEvery, t.renew)
+			s.p.After(s.renewEvery(), t.renew)
 		} else {
 			t.lose("the lease ran out")
 		}
@@ -93,7 +101,7 @@ func (t *schedulerTerm) renew() {
 	var r election.Renewal
 	var next func()
 	ask := func(do func() any, learn func(any)) {
-		e.ask(s, schedulerLease/2, do, func(res any) {
+		e.ask(s, renewBy, do, func(res any) {
 			if res == nil {
 				again()
 				return
@@ -113,13 +121,31 @@ func (t *schedulerTerm) renew() {
 		case election.KeepAlive:
 			ask(func() any { return e.keepAlive(t.lease) }, func(any) { r.Renewed = true })
 		case election.Extend:
-			t.end = election.Extended(t.end, asked, schedulerLease)
+			t.end = election.Extended(t.end, asked, s.lease)
+			t.wakeLapsed()
 			again()
 		default:
 			t.lose(why)
 		}
 	}
 	next()
+}
+
+// awaitEnd calls then as soon as the lease ends after now, or the leadership is lost, like
+// meta.Leadership.AwaitEnd.
+func (t *schedulerTerm) awaitEnd(now time.Time, then func()) {
+	if election.Lapsed(t.end, now) {
+		t.lapsed = append(t.lapsed, func() { t.awaitEnd(now, then) })
+		return
+	}
+	then()
+}
+
+func (t *schedulerTerm) wakeLapsed() {
+	for _, wake := range t.lapsed {
+		t.s.p.Soon(0, wake)
+	}
+	t.lapsed = nil
 }
 
 // load creates the term from the map. The term serves requests once its first save is durable.
@@ -183,6 +209,7 @@ func (t *schedulerTerm) lose(why string) {
 	s := t.s
 	t.over, t.end = true, time.Time{}
 	s.term, s.knows = nil, nil
+	t.wakeLapsed()
 	t.breakStreams()
 	s.g.c.w.Trace.Add(world.Scheduler, s.p, []byte(why))
 	s.g.c.w.Trace.Tell(world.Scheduler, s.p, nil, "does not lead any more: "+why)

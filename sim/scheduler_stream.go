@@ -172,10 +172,7 @@ func (t *schedulerTerm) regionHeartbeat(l *link, hb *pdpb.RegionHeartbeatRequest
 		t.s.g.c.checkDivided(r.Meta, before)
 	}
 	t.saveRegions()
-	switch {
-	case !t.holds():
-		t.breakStream(l)
-	case command != nil:
+	if command != nil && t.holds() { // the product waits for a lapsed lease; a lost order is no easier
 		t.push(command)
 	}
 }

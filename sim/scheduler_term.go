@@ -21,6 +21,8 @@ type schedulerTerm struct {
 	revision, lease int64
 	end             time.Time
 	over            bool
+	// lapsed are the requests that wait for a renewal of the lease.
+	lapsed []func()
 	// m is nil until the term is loaded.
 	m *machine.Term
 	// The term has a sequencer for timestamps, and one for everything else.
@@ -37,6 +39,9 @@ func (t *schedulerTerm) serves() bool { return !t.over && t.m != nil }
 
 // holds reports whether the lease is valid.
 func (t *schedulerTerm) holds() bool { return t.s.now().Before(t.end) }
+
+// ownsKey reports whether the leader key is this term's. Only the checks may know that.
+func (t *schedulerTerm) ownsKey() bool { return t.s.g.etcd.leader.revision == t.revision }
 
 func (t *schedulerTerm) moment() machine.Now {
 	return machine.Now{Now: t.s.now(), LeaseEnd: t.end, Wall: t.s.p.Wall(), Timestamp: t.latest}
@@ -58,7 +63,16 @@ func (d *sequencer) change(q machine.Proposal, done func(error)) { d.serve(machi
 // the check of the lease.
 func (d *sequencer) serve(kind machine.Kind, q machine.Proposal, done func(error)) {
 	t, r := d.t, &machine.Request{Kind: kind}
-	end := func() { done(r.Result(t.s.now(), t.end)) }
+	confirm := func() {
+		now, owned := t.s.now(), t.ownsKey()
+		t.awaitEnd(now, func() {
+			err := r.Result(now, t.end)
+			if err == nil {
+				t.s.g.grants.answered(t, owned)
+			}
+			done(err)
+		})
+	}
 	var next func()
 	next = func() {
 		switch step := d.order.Next(r, q, t.moment()); {
@@ -70,9 +84,9 @@ func (d *sequencer) serve(kind machine.Kind, q machine.Proposal, done func(error
 				next()
 			})
 		case kind == machine.Allocation:
-			t.s.p.Soon(world.Between(t.s.g.etcd.rng, 0, 200*time.Microsecond), end)
+			t.s.p.Soon(world.Between(t.s.g.etcd.rng, 0, 200*time.Microsecond), confirm)
 		default:
-			end()
+			done(r.Result(t.s.now(), t.end))
 		}
 	}
 	next()
@@ -154,14 +168,14 @@ type (
 
 func (t *schedulerTerm) allocIDs(count uint64, answer func(any)) {
 	var ids idRange
-	t.allocate(func(at machine.Now) (save *machine.Save, err error) {
-		ids.first, save, err = t.m.AllocIDs(count, at)
+	t.allocate(func(machine.Now) (save *machine.Save, err error) {
+		ids.first, save, err = t.m.AllocIDs(count)
 		ids.last = ids.first + count - 1
 		if save == nil && err == nil {
 			t.s.g.grants.grantIDs(t, ids)
 		}
 		return save, err
-	}, func(err error) { t.answer(ids, err, answer) })
+	}, func(err error) { reply(ids, err, answer) })
 }
 
 func (t *schedulerTerm) timestamps(count uint32, answer func(any)) {
@@ -175,15 +189,7 @@ func (t *schedulerTerm) timestamps(count uint32, answer func(any)) {
 			t.s.g.grants.grantStamps(t, ts)
 		}
 		return save, err
-	}, func(err error) { t.answer(ts, err, answer) })
-}
-
-// answer sends the result of an allocation.
-func (t *schedulerTerm) answer(granted any, err error, answer func(any)) {
-	if err == nil {
-		t.s.g.grants.answered(t)
-	}
-	reply(granted, err, answer)
+	}, func(err error) { reply(ts, err, answer) })
 }
 
 func reply(result any, err error, answer func(any)) {

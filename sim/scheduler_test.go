@@ -47,8 +47,8 @@ func TestTimestampsThatComeLateAreSeen(t *testing.T) {
 	require.Len(t, c.result.Violations, 2)
 }
 
-// P1, P2: the checks at the schedulers detect values that are allocated twice, and answers after the end of
-// the leadership.
+// P1, P2: the checks at the schedulers detect values that are allocated twice, answers after the end of the
+// leadership, and a leader that is deposed within its lease.
 func TestWrongGrantsAreSeen(t *testing.T) {
 	c := New(Default(1), nil)
 	c.Boot()
@@ -57,13 +57,14 @@ func TestWrongGrantsAreSeen(t *testing.T) {
 	g, leader := &grants{}, c.sched.leading()
 	g.grantStamps(leader, stamps{first: 1, last: 5})
 	g.grantIDs(leader, idRange{first: 1, last: 5})
-	g.answered(leader)
+	g.answered(leader, true)
 	require.Empty(t, c.result.Violations)
 	g.grantStamps(leader, stamps{first: 5, last: 6})
 	g.grantIDs(leader, idRange{first: 5, last: 6})
-	c.sched.etcd.leader = leaderKey{}
-	g.answered(leader)
-	require.Len(t, c.result.Violations, 3)
+	g.answered(leader, false)
+	leader.end = leader.s.now().Add(time.Second)
+	c.sched.etcd.remove(leader.revision)
+	require.Len(t, c.result.Violations, 4)
 }
 
 // A few seconds after the death of its leader, the group has another one.

@@ -1,6 +1,7 @@
 package schedulercmd
 
 import (
+	"math"
 	"net/url"
 	"slices"
 	"strings"
@@ -47,9 +48,9 @@ type Config struct {
 	// cluster only if all answer that they have none either; otherwise it joins, in place of its former self, or
 	// waits.
 	Peers string `toml:"peers"`
-	// Lease is the number of seconds for which a leader may lead without renewing its lease. After its
-	// death, the next leader waits for this time and a quarter more.
-	Lease int64 `toml:"lease"`
+	// Lease is the number of seconds for which a leader may lead without renewing its lease. It may be a fraction.
+	// After the leader's death, the next leader waits for this time and a quarter more.
+	Lease float64 `toml:"lease"`
 	// TSOSaveInterval is the length of time for which timestamps are reserved in advance.
 	TSOSaveInterval config.Duration `toml:"tso-save-interval"`
 	// QuotaBackendBytes is the size at which the embedded etcd refuses the writes of programs that keep data in
@@ -135,7 +136,7 @@ func DefaultConfig() *Config {
 		DataDir:         "data/scheduler",
 		ClientURLs:      "http://127.0.0.1:2379",
 		PeerURLs:        "http://127.0.0.1:2380",
-		Lease:           int64(election.DefaultLease / time.Second),
+		Lease:           election.DefaultLease.Seconds(),
 		TSOSaveInterval: config.Duration{Duration: 3 * time.Second},
 		Log:             log.Default(),
 
@@ -205,8 +206,8 @@ func (c *Config) Validate() error {
 	if c.Peers != "" && c.Join+c.InitialCluster != "" {
 		p.Addf("peers is given with join or initial-cluster; it replaces both")
 	}
-	if c.Lease < 1 || c.Lease > 60 {
-		p.Addf("lease is %d; it must be between 1 and 60 seconds", c.Lease)
+	if math.IsNaN(c.Lease) || c.Lease < 0.1 || c.Lease > 60 {
+		p.Addf("lease is %v; it must be between 0.1 and 60 seconds", c.Lease)
 	}
 	if d := c.TSOSaveInterval.Duration; d < 100*time.Millisecond || d > time.Minute {
 		p.Addf("tso-save-interval is %v; it must be between 100ms and 1m0s", d)
@@ -269,7 +270,7 @@ func (c *Config) Server() server.Config {
 		EnablePprof:     c.EnablePprof,
 		Security:        c.Security.Files(),
 		Encryption:      c.Security.Encryption,
-		LeaderLease:     time.Duration(c.Lease) * time.Second,
+		LeaderLease:     time.Duration(c.Lease * float64(time.Second)),
 
 		AuditRequired: c.Audit.Required, RedactInfoLog: c.Security.RedactInfoLog,
 

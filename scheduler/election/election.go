@@ -16,6 +16,13 @@
 // This argument does not depend on why or how soon etcd has elected another leader, so it also holds for a
 // leader that is only paused or cut off. It does depend on the length of the old leader's lease, which the
 // leader key therefore contains.
+//
+// The lease is short, so a slow sync or a busy machine can let it lapse. That ends nothing: the leader still
+// allocates, but holds each answer until a renewal has moved the lease's end beyond the time of the
+// allocation. No member creates the same key twice, so this renewal proves that the key was the leader's own
+// at that time. The answer may then leave after the new end, which is no different from a slow network. If
+// the leader instead waited for a valid lease before it allocated, it would answer nothing while its
+// renewals take longer than one lease.
 package election
 
 import (
@@ -24,14 +31,16 @@ import (
 )
 
 const (
-	// DefaultLease is most of the time for which the death of a leader stops all transactions. Some clients give
-	// up after 4 s without a timestamp.
-	DefaultLease = 2 * time.Second
+	// DefaultLease is most of the time for which the death of a leader stops all transactions. A shorter lease
+	// would delay timestamps whenever a sync stalls for 300 ms.
+	DefaultLease = 500 * time.Millisecond
+	// RenewalsPerLease is how often a leader renews its lease within the lease's length.
+	RenewalsPerLease = 5
 	// earlierLease is the default of the releases whose leader key contains no lease. Such a member waits for
 	// its own lease, so DefaultLease must not be longer.
 	earlierLease = 3 * time.Second
-	// lateRenewal is how long a leader tries to renew a lease that has expired.
-	lateRenewal = time.Second
+	// lateRenewal is how long a leader tries to renew a lease that has lapsed.
+	lateRenewal = 2500 * time.Millisecond
 )
 
 // driftShare determines the part of a lease that members wait in addition, because clocks differ in speed.
@@ -48,10 +57,15 @@ func Extended(end, asked time.Time, lease time.Duration) time.Time {
 	return next
 }
 
-// Abandoned reports whether a leader must end its term, because its lease ended too long ago. A leader issues
-// nothing after the end of its lease, but a late renewal still proves that the leader key has been its own
-// throughout. So a slow sync delays timestamps, and does not make the leader drop its view of the cluster.
+// Lapsed reports whether a decision that was made before now must wait for a renewal of the lease.
+func Lapsed(end, now time.Time) bool { return !end.IsZero() && !now.Before(end) }
+
+// Abandoned reports whether a leader must end its term, because its lease lapsed too long ago. Until then, a
+// slow sync delays timestamps, and does not make the leader drop its view of the cluster.
 func Abandoned(end, now time.Time) bool { return !now.Before(end.Add(lateRenewal)) }
+
+// KeyTTL returns how long a term can continue without a renewal. etcd must keep the leader key for that time.
+func KeyTTL(lease time.Duration) time.Duration { return lease + lateRenewal }
 
 // Begun returns the end of a first lease that was requested at asked.
 func Begun(asked time.Time, lease time.Duration) time.Time { return asked.Add(lease) }

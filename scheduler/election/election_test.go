@@ -73,7 +73,7 @@ func TestNobodyIsDeposedWithinItsLease(t *testing.T) {
 		elected := asked + rapid.Int64Range(0, int64(2*time.Second)).Draw(r, "elected after")
 		at := func(trueTime int64, rate float64) time.Time { return t0.Add(time.Duration(float64(trueTime) * rate)) }
 		// A holder whose key names no lease has the default of its release.
-		named := time.Duration(rapid.IntRange(0, 10).Draw(r, "lease in the key")) * time.Second
+		named := time.Duration(rapid.IntRange(0, 100).Draw(r, "lease in the key")) * 100 * time.Millisecond
 		end := Extended(t0, at(asked, holder), cmp.Or(named, 3*time.Second))
 		c := Candidate{Lease: DefaultLease}
 		for now := elected; now < int64(time.Minute); now += rapid.Int64Range(1, int64(time.Second)).Draw(r, "next look") {
@@ -120,7 +120,11 @@ func TestRenewalNeedsTheKeyAndTheLeadOfEtcd(t *testing.T) {
 func TestDefaultLease(t *testing.T) {
 	require.LessOrEqual(t, DefaultLease, earlierLease)
 	end := Begun(t0, DefaultLease)
+	require.False(t, Lapsed(end, end.Add(-1)))
+	require.True(t, Lapsed(end, end))
 	require.False(t, Abandoned(end, t0.Add(earlierLease-1)))
 	require.True(t, Abandoned(end, t0.Add(earlierLease)))
+	require.True(t, Abandoned(end, t0.Add(KeyTTL(DefaultLease))))
 	require.True(t, Abandoned(time.Time{}, t0), "a lost lease")
+	require.False(t, Lapsed(time.Time{}, t0), "nothing waits for a lost lease")
 }

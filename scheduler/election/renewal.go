@@ -5,11 +5,11 @@ package election
 //
 // The next leader relies on two conditions. First, a quorum confirms the read of the leader key: a member
 // that is partitioned away believes for some time that it leads, and would renew the lease on its own.
-// Second, this member's etcd leads during the whole renewal: if it was deposed in the meantime, its successor
-// would answer the request.
+// Second, this member's etcd has led since the term began: if it was deposed in the meantime, its successor
+// would answer the request, or may already have decided to delete the key.
 type Renewal struct {
 	// Deposed is true if this member's etcd does not lead its group, or was deposed at any time since the
-	// renewal began. It must be up to date at each call of Next.
+	// term began. It must be up to date at each call of Next.
 	Deposed bool
 	// Read is true after the leader key was read, and Own if it is still the key of this leader's term.
 	Read, Own bool

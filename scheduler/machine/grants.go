@@ -14,17 +14,15 @@ import (
 const RenewalsPerWindow = 6
 
 // AllocIDs allocates count consecutive ids and returns the first.
-func (t *Term) AllocIDs(count uint64, at Now) (first uint64, save *Save, err error) {
-	g := t.ids.Next(count, at.Now, at.LeaseEnd)
+func (t *Term) AllocIDs(count uint64) (first uint64, save *Save, err error) {
+	g := t.ids.Next(count)
 	switch g.Verdict {
 	case oracle.Granted:
 		return g.First, nil, nil
 	case oracle.SaveFirst:
 		return 0, t.saveIDs(g.Save), nil
-	case oracle.TooMany:
-		return 0, nil, ErrTooMany
 	}
-	return 0, nil, ErrNotLeader
+	return 0, nil, ErrTooMany
 }
 
 // IDBound returns the saved bound: no id above it was allocated.
@@ -54,18 +52,16 @@ var ErrLater = errors.NewNoStackError("timestamps are ahead of the clock")
 // Next allocates count timestamps and returns the last one. The others are directly below it, with the same
 // physical part, which is in milliseconds since the epoch.
 func (ts *Timestamps) Next(count uint32, at Now) (physical, logical int64, save *Save, err error) {
-	g := ts.oracle.Next(count, at.Wall.UnixMilli(), at.Now, at.LeaseEnd)
+	g := ts.oracle.Next(count, at.Wall.UnixMilli(), at.Now)
 	switch g.Verdict {
 	case oracle.Granted:
 		return g.Physical, g.Logical, nil, nil
 	case oracle.SaveFirst:
 		return 0, 0, ts.save(g.Save), nil
-	case oracle.TooMany:
-		return 0, 0, nil, ErrTooMany
 	case oracle.Later:
 		return 0, 0, nil, ErrLater
 	}
-	return 0, 0, nil, ErrNotLeader
+	return 0, 0, nil, ErrTooMany
 }
 
 // Renew keeps the saved bound ahead of the clock, so that requests need not wait for it; it returns nil while

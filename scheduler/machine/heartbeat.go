@@ -110,6 +110,6 @@ func (t *Term) Tick(at Now) []*operator.Order {
 
 // newID takes one of the reserved ids for the current decision.
 func (t *Term) newID() (uint64, bool) {
-	g := t.ids.Next(1, t.now.Now, t.now.LeaseEnd)
+	g := t.ids.Next(1)
 	return g.First, g.Verdict == oracle.Granted
 }

@@ -151,12 +151,12 @@ func TestProposalsTakeIDsFromStock(t *testing.T) {
 	d, m := bootstrapped(t)
 	beat(t, m, 2, cluster.StoreStats{}, now())
 	for left := true; left; { // uses up the reserved ids
-		_, s, err := m.AllocIDs(100, now())
+		_, s, err := m.AllocIDs(100)
 		require.NoError(t, err)
 		left = s == nil
 	}
 	for { // uses the last one
-		if _, s, _ := m.AllocIDs(1, now()); s != nil {
+		if _, s, _ := m.AllocIDs(1); s != nil {
 			break
 		}
 	}
@@ -455,16 +455,12 @@ func TestPendingRegionsAreSavedInBatches(t *testing.T) {
 
 func TestSplitTakesAllItsIDsAtOnce(t *testing.T) {
 	_, m := bootstrapped(t)
-	_, _, err := m.Split(&metapb.Region{Id: 99}, 1, now())
+	_, _, err := m.Split(&metapb.Region{Id: 99}, 1)
 	require.EqualError(t, err, "region 99 not found")
-	list, s, err := m.Split(first(), 2, now())
+	list, s, err := m.Split(first(), 2)
 	require.NoError(t, err)
 	require.Nil(t, s)
 	require.Equal(t, []SplitIDs{{Region: 1, Peers: []uint64{2}}, {Region: 3, Peers: []uint64{4}}}, list)
-	late := now()
-	late.Now = late.LeaseEnd
-	_, _, err = m.Split(first(), 2, late)
-	require.ErrorIs(t, err, ErrNotLeader)
 }
 
 // P1, P2: ids and timestamps only increase, through failovers at any point of a save, durable or not,
@@ -499,7 +495,7 @@ func TestGrantsOnlyGrow(t *testing.T) {
 			case 0:
 				count := rapid.Uint64Range(1, 3000).Draw(r, "ids")
 				var id uint64
-				if allocate(func() (s *Save, err error) { id, s, err = m.AllocIDs(count, at); return s, err }) {
+				if allocate(func() (s *Save, err error) { id, s, err = m.AllocIDs(count); return s, err }) {
 					require.Greater(r, id, lastID)
 					lastID = id + count - 1
 				}

@@ -46,7 +46,7 @@ func TestRecovered(t *testing.T) {
 	require.Equal(t, "ann", term.Access().Grants[0].Certificate)
 	require.EqualValues(t, 90, term.TxnSafePoint())
 	require.EqualValues(t, 70, term.SafePoint())
-	first, save, err := term.AllocIDs(1, at)
+	first, save, err := term.AllocIDs(1)
 	require.NoError(t, err)
 	require.Nil(t, save)
 	require.Greater(t, first, uint64(3000+forcedIDs))

@@ -131,9 +131,9 @@ func (s *Sequencer) end(r *Request) Step {
 	return Answer
 }
 
-// Result returns the error of an answered request. An allocation is valid only if the lease is still valid at
-// now, which was read after it. Otherwise the next leader may already have allocated greater values, and the
-// allocated ones are dropped.
+// Result returns the error of an answered request. An allocation is valid only if the lease ends after now,
+// which was read after it. Otherwise the next leader may already have allocated greater values, and the
+// allocated ones are dropped. The caller may wait for a renewal between reading now and reading leaseEnd.
 func (r *Request) Result(now, leaseEnd time.Time) error {
 	if r.err == nil && r.Kind == Allocation && !now.Before(leaseEnd) {
 		return ErrNotLeader

@@ -13,7 +13,7 @@ type SplitIDs struct {
 
 // Split returns the ids for splitting parts new regions off a region, as described by its leader. parts must
 // be at least 1.
-func (t *Term) Split(region *metapb.Region, parts int, at Now) ([]SplitIDs, *Save, error) {
+func (t *Term) Split(region *metapb.Region, parts int) ([]SplitIDs, *Save, error) {
 	if !t.Bootstrapped() {
 		return nil, nil, ErrNotBootstrapped
 	}
@@ -21,7 +21,7 @@ func (t *Term) Split(region *metapb.Region, parts int, at Now) ([]SplitIDs, *Sav
 		return nil, nil, err
 	}
 	each := uint64(1 + len(region.Peers))
-	first, save, err := t.AllocIDs(uint64(parts)*each, at)
+	first, save, err := t.AllocIDs(uint64(parts) * each)
 	if save != nil || err != nil {
 		return nil, save, err
 	}

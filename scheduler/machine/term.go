@@ -38,7 +38,7 @@ import (
 
 // Errors that several methods return.
 var (
-	// ErrNotLeader means that the lease is over and nothing was allocated.
+	// ErrNotLeader means that the term has ended, and the request has no result.
 	ErrNotLeader = errors.NewNoStackError(errtext.NotLeader)
 	// ErrTooMany means that the count is zero, or above the limit of one request.
 	ErrTooMany             = errors.NewNoStackError("the count is out of bounds")
@@ -51,8 +51,8 @@ const idWindow = 1000
 
 // Now is the time of a request.
 type Now struct {
-	// Now is from the monotonic clock. LeaseEnd is the time on this clock at which the leadership ends unless it
-	// is renewed.
+	// Now is from the monotonic clock. LeaseEnd is the time on this clock at which the leader's lease lapses
+	// unless it is renewed.
 	Now, LeaseEnd time.Time
 	// Wall is the wall time.
 	Wall time.Time

@@ -30,11 +30,10 @@ func (n *Member) connectSecurely() {
 		t.RegisterProtocol("http", &encrypting{secure})
 		t.RegisterProtocol("https", &encrypting{secure})
 	}
-	n.reconnect()
 }
 
 // reconnect ends the streams that etcd has opened with its own settings, while it started. It receives raft
-// messages on them, and no revocation would end them.
+// messages on them: no revocation would end these streams, and leaderWatch would miss their messages.
 //
 // Meanwhile etcd may apply a change of members. It changes its list before its transport, so reading the list
 // again afterwards finds each change that this function has undone.

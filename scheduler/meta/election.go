@@ -3,6 +3,7 @@ package meta
 import (
 	"context"
 	"encoding/json"
+	"math"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -140,7 +141,7 @@ func isClosed(c <-chan struct{}) bool {
 // takeLead creates the leader key with a new lease; it returns nil if another member was faster.
 func (n *Member) takeLead(ctx context.Context) (*Leadership, error) {
 	began := n.cfg.Monotonic()
-	lease, err := n.client.Grant(ctx, int64(n.cfg.Lease/time.Second))
+	lease, err := n.client.Grant(ctx, int64(math.Ceil(election.KeyTTL(n.cfg.Lease).Seconds())))
 	if err != nil {
 		return nil, errors.Annotate(err, "grant a lease")
 	}
@@ -148,7 +149,7 @@ func (n *Member) takeLead(ctx context.Context) (*Leadership, error) {
 	if err != nil {
 		return nil, errors.Trace(err)
 	}
-	key := n.key(leaderKey)
+	key, moved := n.key(leaderKey), n.etcd.Server.LeaderChangedNotify()
 	res, err := n.client.Txn(ctx).
 		If(clientv3.Compare(clientv3.CreateRevision(key), "=", 0)).
 		Then(clientv3.OpPut(key, string(value), clientv3.WithLease(lease.ID))).
@@ -159,5 +160,5 @@ func (n *Member) takeLead(ctx context.Context) (*Leadership, error) {
 		return nil, errors.Annotate(err, "create the leader key")
 	}
 	n.leader.Store(&n.self)
-	return newLeadership(n, lease.ID, res.Header.Revision, began), nil
+	return newLeadership(n, lease.ID, res.Header.Revision, began, moved), nil
 }

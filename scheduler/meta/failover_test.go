@@ -49,3 +49,26 @@ func TestFollowersReplaceALeaderThatHasCrashed(t *testing.T) {
 	}
 	campaign(t, second).Resign()
 }
+
+// Followers give up a silent leader before etcd's own timeout, and never one that they hear.
+func TestFollowersReplaceASilentLeader(t *testing.T) {
+	core, logs := observer.New(zap.InfoLevel)
+	all := startThree(t, func(cfg *meta.Config) { cfg.Logger = zap.New(core) })
+	first, others := etcdLeader(t, all...)
+	defer first.Crash()
+	defer others[0].Close()
+	defer others[1].Close()
+	suspicions := func() int { return logs.FilterMessageSnippet("is silent").Len() }
+	l := campaign(t, first)
+	defer l.Resign()
+	require.NotZero(t, l.AwaitEnd(l.End().Add(2*time.Second)))
+	require.Zero(t, suspicions())
+
+	first.Mute(t)
+	require.Eventually(t, func() bool {
+		leader, known := others[0].EtcdLeader()
+		return known && leader.ID != first.Self().ID
+	}, soon, poll)
+	require.NotZero(t, suspicions(), "raft has waited for its timeout")
+	require.Zero(t, l.AwaitEnd(time.Now()), "the former leader has renewed its lease")
+}

@@ -13,30 +13,35 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/election"
 )
 
-const (
-	renewalsPerLease = 6
-	resignBy         = time.Second
-)
+const resignBy = time.Second
 
 // Leadership is one term of this member as the leader. Once lost, it never comes back.
 type Leadership struct {
 	node     *Member
 	lease    clientv3.LeaseID
-	revision int64 // the leader key's create revision, which guarded writes compare
-	end      atomic.Pointer[time.Time]
-	lost     chan struct{}
+	revision int64           // the leader key's create revision, which guarded writes compare
+	moved    <-chan struct{} // closed at the first election of etcd in this term
+	end      atomic.Pointer[leaseEnd]
+	ctx      context.Context // ends with the leadership
+	cancel   context.CancelFunc
 	loseOnce sync.Once
 	renewing chan struct{} // closed after the renewing goroutine has ended
 }
 
-// newLeadership starts renewing the lease; began is a time before the lease was requested.
-func newLeadership(n *Member, lease clientv3.LeaseID, revision int64, began time.Time) *Leadership {
-	l := &Leadership{
-		node: n, lease: lease, revision: revision,
-		lost: make(chan struct{}), renewing: make(chan struct{}),
-	}
-	end := election.Begun(began, n.cfg.Lease)
-	l.end.Store(&end)
+// leaseEnd is one end of the lease. extended is closed when a renewal has replaced it.
+type leaseEnd struct {
+	at       time.Time
+	extended chan struct{}
+}
+
+// newLeadership starts renewing the lease. began is a time before the lease was requested, and moved reports
+// each election of etcd since before the leader key was created.
+func newLeadership(n *Member, lease clientv3.LeaseID, revision int64, began time.Time,
+	moved <-chan struct{},
+) *Leadership {
+	l := &Leadership{node: n, lease: lease, revision: revision, moved: moved, renewing: make(chan struct{})}
+	l.ctx, l.cancel = context.WithCancel(context.Background())
+	l.end.Store(&leaseEnd{election.Begun(began, n.cfg.Lease), make(chan struct{})})
 	go func() {
 		defer close(l.renewing)
 		l.renew()
@@ -44,15 +49,33 @@ func newLeadership(n *Member, lease clientv3.LeaseID, revision int64, began time
 	return l
 }
 
-// End returns the time of the monotonic clock until which no other member can lead. It is in the past once
-// the leadership is lost.
-func (l *Leadership) End() time.Time { return *l.end.Load() }
+// End returns the time of the monotonic clock until which no other member can lead. It is zero once the
+// leadership is lost.
+func (l *Leadership) End() time.Time { return l.end.Load().at }
 
-// Holds reports whether this member leads now.
-func (l *Leadership) Holds() bool { return l.node.cfg.Monotonic().Before(l.End()) }
+// AwaitEnd returns End as soon as it is after now, or the leadership is lost. So it waits only while the
+// lease has lapsed.
+func (l *Leadership) AwaitEnd(now time.Time) time.Time {
+	for {
+		end := l.end.Load()
+		if !election.Lapsed(end.at, now) {
+			return end.at
+		}
+		select {
+		case <-end.extended:
+		case <-l.Lost():
+		}
+	}
+}
+
+// Confirm reports whether this member leads at the time of the call. It waits like AwaitEnd.
+func (l *Leadership) Confirm() bool {
+	now := l.node.cfg.Monotonic()
+	return now.Before(l.AwaitEnd(now))
+}
 
 // Lost returns a channel that is closed when the leadership ends.
-func (l *Leadership) Lost() <-chan struct{} { return l.lost }
+func (l *Leadership) Lost() <-chan struct{} { return l.ctx.Done() }
 
 // Store returns the durable data. Its writes succeed only while this term leads.
 func (l *Leadership) Store() *Store { return &Store{leadership: l} }
@@ -71,9 +94,9 @@ func (l *Leadership) Resign() {
 
 func (l *Leadership) lose(why string) {
 	l.loseOnce.Do(func() {
-		l.end.Store(&time.Time{})
+		l.end.Store(&leaseEnd{})
 		l.node.leader.CompareAndSwap(&l.node.self, nil)
-		close(l.lost)
+		l.cancel()
 		l.node.cfg.Logger.Info("leadership is over", zap.String("reason", why))
 		if l.node.cfg.Watch.Lost != nil {
 			l.node.cfg.Watch.Lost(why)
@@ -81,42 +104,43 @@ func (l *Leadership) lose(why string) {
 	})
 }
 
-func (l *Leadership) isLost() bool { return isClosed(l.lost) }
+func (l *Leadership) isLost() bool { return l.ctx.Err() != nil }
 
 // extend sets the end to one lease after asked, which is a time before the renewal was sent.
 func (l *Leadership) extend(asked time.Time) {
 	old := l.end.Load()
-	end := election.Extended(*old, asked, l.node.cfg.Lease)
-	l.end.CompareAndSwap(old, &end) // unless the leadership was lost in the meantime
+	end := &leaseEnd{election.Extended(old.at, asked, l.node.cfg.Lease), make(chan struct{})}
+	if !old.at.IsZero() && l.end.CompareAndSwap(old, end) { // unless the leadership was lost in the meantime
+		close(old.extended)
+	}
 }
 
-// renew keeps the lease alive until the leadership is lost. Possible reasons: the lease stays expired, the
+// renew keeps the lease alive until the leadership is lost. Possible reasons: the lease stays lapsed, the
 // leader key was deleted, or another member leads etcd.
 func (l *Leadership) renew() {
 	lease := l.node.cfg.Lease
-	tick := time.NewTicker(lease / renewalsPerLease)
+	tick := time.NewTicker(lease / election.RenewalsPerLease)
 	defer tick.Stop()
 	for {
-		moved := l.node.etcd.Server.LeaderChangedNotify()
 		select {
-		case <-l.lost:
+		case <-l.Lost():
 			return
-		case <-moved:
+		case <-l.moved:
 		case <-tick.C:
 		}
 		asked := l.node.cfg.Monotonic()
-		ctx, cancel := context.WithTimeout(context.Background(), lease/2)
+		ctx, cancel := context.WithTimeout(l.ctx, election.KeyTTL(lease))
 		err := l.renewOnce(ctx)
 		cancel()
+		if l.isLost() {
+			return
+		}
 		if l.node.cfg.Watch.Renewed != nil {
 			l.node.cfg.Watch.Renewed(l.node.cfg.Monotonic().Sub(asked), err)
 		}
-		switch {
-		case l.isLost():
-			return
-		case err == nil:
+		if err == nil {
 			l.extend(asked)
-		default:
+		} else {
 			l.node.cfg.Logger.Warn("the leader's lease was not renewed", zap.Error(err))
 		}
 		if election.Abandoned(l.End(), l.node.cfg.Monotonic()) {
@@ -128,9 +152,8 @@ func (l *Leadership) renew() {
 
 // renewOnce performs the steps of one renewal.
 func (l *Leadership) renewOnce(ctx context.Context) error {
-	moved := l.node.etcd.Server.LeaderChangedNotify()
 	for r := (election.Renewal{}); ; {
-		r.Deposed = isClosed(moved) || !l.node.leadsEtcd()
+		r.Deposed = isClosed(l.moved) || !l.node.leadsEtcd()
 		switch step, why := r.Next(); step {
 		case election.ReadKey:
 			res, err := l.node.client.Get(ctx, l.node.key(leaderKey))

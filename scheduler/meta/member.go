@@ -12,12 +12,12 @@
 //  3. The Leadership renews this lease. Its End is the time until which no other member can lead, counted
 //     from before each renewal was sent, on a monotonic clock. Its Store writes only while the leader key is
 //     still the one that it created.
-//  4. If the lease cannot be renewed in time, or a write fails, the Leadership has ended; Campaign
-//     begins again.
+//  4. If the lease stays lapsed for some seconds, etcd elects a leader, or a write fails, the Leadership has
+//     ended; Campaign begins again.
 //
-// After the death of a leader, etcd elects another one: within a few ticks if the connections are broken
-// (failover.go), and otherwise within one to two election timeouts. The elected member then waits for the
-// end of the dead leader's lease. A leader that resigns is replaced at once.
+// After the death of a leader, etcd elects another one: within a few ticks if the connections are broken, and
+// otherwise after a second of silence (failover.go). The elected member then waits for the end of the dead
+// leader's lease. A leader that resigns is replaced at once.
 //
 // If a write fails, and not because of the guard, its outcome is undetermined. To keep memory and durable
 // data equal, every failed write ends the leadership, and the next term reads the data again.
@@ -59,9 +59,9 @@ import (
 )
 
 const (
-	// A member waits for its leader, and a leader for a majority, for about 3 s. etcd cannot change this timeout
-	// while it runs. A single member uses the same one, because others may join it. At its start it has no other
-	// member to wait for, so electAlone makes it campaign at once.
+	// A leader waits for a majority for about 3 s, and so does a member for its leader, unless watchLeader acts
+	// sooner. etcd cannot change this timeout while it runs. A single member uses the same one, because others
+	// may join it. At its start it has no other member to wait for, so electAlone makes it campaign at once.
 	tick, electionTimeout = 100 * time.Millisecond, 3 * time.Second
 	electAloneEvery       = 10 * time.Millisecond
 	promoteEvery          = 20 * time.Millisecond
@@ -116,7 +116,7 @@ type Config struct {
 	AllowedHosts []string
 	// Quota is the size of etcd's file above which the writes of other programs are rejected; DefaultQuota if 0.
 	Quota int64
-	// Lease is how long a leader may lead without renewing its lease, in whole seconds.
+	// Lease is how long a leader may lead without renewing its lease.
 	Lease time.Duration
 	// Wall and Monotonic are the clocks: the first is used only for creating the cluster id, the second for the
 	// lease.
@@ -244,6 +244,8 @@ func (n *Member) begin(ctx context.Context, alone, isNew bool) (err error) {
 	defer endStart()
 	n.watching.Go(func() { n.watch(endStart) })
 	n.connectSecurely()
+	watch := n.listenToLeader()
+	n.reconnect()
 	n.client = v3client.New(n.etcd.Server)
 	if n.cfg.Opened != nil {
 		n.cfg.Opened(n.readWhileStarting)
@@ -276,7 +278,9 @@ func (n *Member) begin(ctx context.Context, alone, isNew bool) (err error) {
 	}
 	n.watching.Go(n.watchSpace)
 	n.watching.Go(n.watchKeys)
-	n.watching.Go(n.watchLeader)
+	if watch != nil {
+		n.watching.Go(func() { n.watchLeader(watch) })
+	}
 	return nil
 }
 

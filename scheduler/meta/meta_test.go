@@ -189,6 +189,25 @@ func TestLeadershipEndsWithItsLease(t *testing.T) {
 	require.NoError(t, l.Store().Write(meta.Put("a", nil)))
 }
 
+// P1: a lapsed lease delays decisions until the next renewal, and does not end the term.
+func TestALapsedLeaseIsRenewed(t *testing.T) {
+	mono := &clock{}
+	cfg := config(t, mono)
+	cfg.Lease = 5 * time.Second // a slow sync must not end the term
+	n := start(t, cfg)
+	defer n.Close()
+	l := campaign(t, n)
+	defer l.Resign()
+	lapsed := l.End()
+	require.True(t, l.AwaitEnd(lapsed).After(lapsed))
+	require.True(t, l.Confirm())
+
+	_, err := n.Etcd().Delete(t.Context(), fmt.Sprintf("/pd/%d/leader", n.ClusterID()))
+	require.NoError(t, err)
+	require.Zero(t, l.AwaitEnd(mono.now().Add(cfg.Lease)), "no later renewal succeeds")
+	require.False(t, l.Confirm())
+}
+
 func TestLeadershipEndsWhenItsKeyIsDeleted(t *testing.T) {
 	n := start(t, config(t, &clock{}))
 	defer n.Close()

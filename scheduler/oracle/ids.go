@@ -1,7 +1,5 @@
 package oracle
 
-import "time"
-
 // maxIDs limits one request, so that a wrong count cannot exhaust the ids.
 const maxIDs = 1 << 16
 
@@ -30,12 +28,9 @@ func NewIDs(saved, window uint64) *IDs {
 	return &IDs{last: saved, saved: saved, window: max(window, 1)}
 }
 
-// Next allocates count consecutive ids. It checks the lease although the window alone keeps ids unique: a
-// deposed leader must not return an id below one that its successor has already returned.
-func (a *IDs) Next(count uint64, now, leaseEnd time.Time) IDGrant {
-	if !now.Before(leaseEnd) {
-		return IDGrant{Verdict: NotLeader}
-	}
+// Next allocates count consecutive ids. The caller checks its lease although the window alone keeps ids
+// unique: a deposed leader must not return an id below one that its successor has already returned.
+func (a *IDs) Next(count uint64) IDGrant {
 	if count == 0 || count > maxIDs {
 		return IDGrant{Verdict: TooMany}
 	}

@@ -7,12 +7,12 @@
 //
 // A request has these steps:
 //
-//  1. The caller calls Next with the current time and the end of the leadership lease.
+//  1. The caller calls Next.
 //  2. Verdict SaveFirst: the caller persists Grant.Save, on the condition that it still leads, reports it
 //     with Saved, and calls Next again.
-//  3. Verdict Granted: the caller checks its lease once more, with a time taken after Next, and only then
-//     answers. It drops the grant if the lease has ended, because the next leader may already have returned
-//     greater values.
+//  3. Verdict Granted: the caller reads its clock, and answers only when its lease ends after that time. It
+//     drops the grant if the leadership ends first, because the next leader may already have returned greater
+//     values.
 //
 // The machines have no clock, I/O or goroutine: times and the outcomes of writes are arguments. The caller
 // calls one method at a time. A machine belongs to one term of one leader and ends with it.
@@ -26,8 +26,6 @@ const (
 	Granted Verdict = iota + 1
 	// SaveFirst means that nothing was allocated: persist Grant.Save, report it with Saved, and ask again.
 	SaveFirst
-	// NotLeader means that the leadership lease has ended: nothing more may be allocated in this term.
-	NotLeader
 	// TooMany means that the count is zero or above the limit of one request.
 	TooMany
 	// Later means that nothing was allocated, because timestamps are too far ahead: ask again in a millisecond.

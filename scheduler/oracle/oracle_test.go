@@ -12,15 +12,12 @@ import (
 
 const window = 3 * time.Second
 
-var (
-	start = time.Unix(1000, 0)
-	lease = start.Add(time.Hour)
-)
+var start = time.Unix(1000, 0)
 
 // grant repeats the request until the verdict is not SaveFirst, and stores the persisted bound in saved.
 func grant(t require.TestingT, o *Timestamps, saved *int64, count uint32, wall int64) TimestampGrant {
 	for range 3 {
-		g := o.Next(count, wall, start, lease)
+		g := o.Next(count, wall, start)
 		if g.Verdict != SaveFirst {
 			return g
 		}
@@ -37,14 +34,14 @@ func compose(g TimestampGrant) int64 { return g.Physical<<timestamp.LogicalBits 
 // P1: the end of a window is saved before any timestamp of the window is allocated.
 func TestTimestampWindowIsSavedBeforeServing(t *testing.T) {
 	o := NewTimestamps(0, 5000, window)
-	g := o.Next(1, 5000, start, lease)
+	g := o.Next(1, 5000, start)
 	require.Equal(t, TimestampGrant{Verdict: SaveFirst, Save: 8000}, g)
-	require.Equal(t, SaveFirst, o.Next(1, 5000, start, lease).Verdict, "an unsaved bound serves nothing")
+	require.Equal(t, SaveFirst, o.Next(1, 5000, start).Verdict, "an unsaved bound serves nothing")
 	o.Saved(8000)
-	g = o.Next(3, 5000, start, lease)
+	g = o.Next(3, 5000, start)
 	require.Equal(t, TimestampGrant{Verdict: Granted, Physical: 5000, Logical: 3}, g)
-	require.Equal(t, TimestampGrant{Verdict: Granted, Physical: 7999, Logical: 1}, o.Next(1, 7999, start, lease))
-	require.Equal(t, SaveFirst, o.Next(1, 8000, start, lease).Verdict, "the bound itself is the next leader's")
+	require.Equal(t, TimestampGrant{Verdict: Granted, Physical: 7999, Logical: 1}, o.Next(1, 7999, start))
+	require.Equal(t, SaveFirst, o.Next(1, 8000, start).Verdict, "the bound itself is the next leader's")
 }
 
 // P1: a new leader begins above the last saved bound, even if its clock is behind.
@@ -53,15 +50,6 @@ func TestTimestampStartsAboveSavedBound(t *testing.T) {
 	o := NewTimestamps(saved, 5000, window)
 	g := grant(t, o, &saved, 1, 5000)
 	require.Equal(t, int64(9001), g.Physical)
-}
-
-// P1: nothing is allocated after the end of the lease.
-func TestTimestampNotLeaderOnceLeaseEnds(t *testing.T) {
-	o := NewTimestamps(0, 5000, window)
-	o.Saved(8000)
-	require.Equal(t, Granted, o.Next(1, 5000, lease.Add(-1), lease).Verdict)
-	require.Equal(t, NotLeader, o.Next(1, 5000, lease, lease).Verdict)
-	require.Equal(t, NotLeader, o.Next(1, 5000, lease.Add(time.Second), lease).Verdict)
 }
 
 // P1: when the logical part is used up, the physical part increases, whatever the clock says.
@@ -83,11 +71,11 @@ func TestLargeBatchesHaveABoundedLead(t *testing.T) {
 	for ms := range int64(2000) {
 		wall, now := 5000+ms, start.Add(time.Duration(ms)*time.Millisecond)
 		for range 10 {
-			if o.Next(MaxLogical-1, wall, now, lease).Verdict == Granted {
+			if o.Next(MaxLogical-1, wall, now).Verdict == Granted {
 				served++
 			}
 		}
-		require.Equal(t, Granted, o.Next(smallBatch, wall, now, lease).Verdict)
+		require.Equal(t, Granted, o.Next(smallBatch, wall, now).Verdict)
 		require.LessOrEqual(t, o.Physical()-wall, int64(maxBatchLead+2))
 	}
 	require.Greater(t, served, 500)
@@ -98,8 +86,8 @@ func TestSmallBatchesMakeNoRoomForLargeOnes(t *testing.T) {
 	o := NewTimestamps(0, 5000, window)
 	o.Saved(1 << 40)
 	for range 10 * maxBatchLead {
-		require.Equal(t, Granted, o.Next(1, 5000, start, lease).Verdict)
-		o.Next(MaxLogical-2, 5000, start, lease)
+		require.Equal(t, Granted, o.Next(1, 5000, start).Verdict)
+		o.Next(MaxLogical-2, 5000, start)
 	}
 	require.EqualValues(t, 5000+maxBatchLead, o.Physical())
 }
@@ -113,7 +101,7 @@ func TestTimestampsGoOnWhenTheClockGoesBack(t *testing.T) {
 	o.Saved(6_000_000)
 	at := start
 	for passed := int64(0); passed < 4000; passed += 3 {
-		g := o.Next(1, 4_998_000+passed, at, lease.Add(time.Hour))
+		g := o.Next(1, 4_998_000+passed, at)
 		require.Equal(t, max(5_000_000+passed/2, 4_998_000+passed), g.Physical)
 		at = at.Add(3 * time.Millisecond)
 	}
@@ -128,16 +116,16 @@ func TestEstimateDoesNotFollowAJump(t *testing.T) {
 	require.Equal(t, int64(5_001_000), o.Estimate(5_001_000, start.Add(time.Second), start))
 	require.Equal(t, int64(5_001_000), o.Estimate(5_001_000+hours, start.Add(time.Second), start))
 	at := start.Add(2 * time.Second)
-	require.Equal(t, int64(5_002_000), o.Next(1, 5_002_000, at, lease).Physical)
+	require.Equal(t, int64(5_002_000), o.Next(1, 5_002_000, at).Physical)
 	require.Equal(t, int64(5_003_000), o.Estimate(5_003_000+hours, at.Add(time.Second), start))
 	require.Equal(t, int64(5_002_500), o.Estimate(4_000_000, at.Add(time.Second), start), "the clock was set back")
-	require.Equal(t, int64(5_002_500), o.Next(1, 4_000_000, at.Add(time.Second), lease).Physical)
+	require.Equal(t, int64(5_002_500), o.Next(1, 4_000_000, at.Add(time.Second)).Physical)
 }
 
 func TestTimestampCountLimits(t *testing.T) {
 	o := NewTimestamps(0, 5000, window)
-	require.Equal(t, TooMany, o.Next(0, 5000, start, lease).Verdict)
-	require.Equal(t, TooMany, o.Next(MaxLogical, 5000, start, lease).Verdict)
+	require.Equal(t, TooMany, o.Next(0, 5000, start).Verdict)
+	require.Equal(t, TooMany, o.Next(MaxLogical, 5000, start).Verdict)
 }
 
 func TestTimestampRenewKeepsAhead(t *testing.T) {
@@ -163,7 +151,7 @@ func TestTimestampsStrictlyIncrease(t *testing.T) {
 			switch rapid.SampledFrom([]string{"ask", "ask", "ask", "step", "fail over", "renew"}).Draw(r, "what") {
 			case "ask":
 				count := rapid.IntRange(1, MaxLogical-1).Draw(r, "count")
-				g := o.Next(uint32(count), wall, start, lease)
+				g := o.Next(uint32(count), wall, start)
 				if g.Verdict == SaveFirst {
 					switch rapid.IntRange(0, 2).Draw(r, "write") {
 					case 0: // durable and reported
@@ -199,15 +187,14 @@ func TestTimestampsStrictlyIncrease(t *testing.T) {
 
 func TestID(t *testing.T) {
 	a := NewIDs(0, 1000)
-	require.Equal(t, IDGrant{Verdict: SaveFirst, Save: 1000}, a.Next(1, start, lease))
+	require.Equal(t, IDGrant{Verdict: SaveFirst, Save: 1000}, a.Next(1))
 	a.Saved(1000)
 	for want := uint64(1); want <= 1000; want++ {
-		require.Equal(t, IDGrant{Verdict: Granted, First: want, Last: want}, a.Next(1, start, lease))
+		require.Equal(t, IDGrant{Verdict: Granted, First: want, Last: want}, a.Next(1))
 	}
-	require.Equal(t, IDGrant{Verdict: SaveFirst, Save: 2000}, a.Next(1, start, lease))
-	require.Equal(t, NotLeader, a.Next(1, lease, lease).Verdict)
-	require.Equal(t, TooMany, a.Next(0, start, lease).Verdict)
-	require.Equal(t, TooMany, a.Next(maxIDs+1, start, lease).Verdict)
+	require.Equal(t, IDGrant{Verdict: SaveFirst, Save: 2000}, a.Next(1))
+	require.Equal(t, TooMany, a.Next(0).Verdict)
+	require.Equal(t, TooMany, a.Next(maxIDs+1).Verdict)
 }
 
 // P2: ids are unique and increasing through failovers in the middle of an allocation.
@@ -220,7 +207,7 @@ func TestIDsIncreaseOverFailovers(t *testing.T) {
 				a = NewIDs(durable, 10)
 				continue
 			}
-			g := a.Next(uint64(rapid.IntRange(1, 25).Draw(r, "count")), start, lease)
+			g := a.Next(uint64(rapid.IntRange(1, 25).Draw(r, "count")))
 			if g.Verdict == SaveFirst {
 				if rapid.Bool().Draw(r, "durable") {
 					durable = max(durable, g.Save)

@@ -60,10 +60,7 @@ func NewTimestamps(saved, wall int64, window time.Duration) *Timestamps {
 // was set back, the physical part advances at half the speed of now, which is monotonic, until the clock has
 // caught up: the TTLs of locks are measured in timestamps, and must end. If the logical part is used up, Next
 // increases the physical part, but for large batches only up to maxBatchLead.
-func (t *Timestamps) Next(count uint32, wall int64, now, leaseEnd time.Time) TimestampGrant {
-	if !now.Before(leaseEnd) {
-		return TimestampGrant{Verdict: NotLeader}
-	}
+func (t *Timestamps) Next(count uint32, wall int64, now time.Time) TimestampGrant {
 	if count == 0 || count >= MaxLogical {
 		return TimestampGrant{Verdict: TooMany}
 	}

@@ -144,10 +144,10 @@ func (c *Cluster) split(r *Region, keys [][]byte) bool {
 	if len(keys) == 0 || r.merging {
 		return false
 	}
-	ids, save, err := c.Term.Split(r.Meta, len(keys), c.moment())
+	ids, save, err := c.Term.Split(r.Meta, len(keys))
 	for save != nil {
 		c.save(save, nil)
-		ids, save, err = c.Term.Split(r.Meta, len(keys), c.moment())
+		ids, save, err = c.Term.Split(r.Meta, len(keys))
 	}
 	if err != nil {
 		return false

@@ -21,6 +21,7 @@ import (
 const (
 	defaultTSOSaveInterval = 3 * time.Second
 	minTSOSaveInterval     = 100 * time.Millisecond
+	minLeaderLease         = 100 * time.Millisecond
 )
 
 // Clocks are the sources of the scheduler's time.
@@ -66,7 +67,7 @@ type Config struct {
 	// Collecting configures gc.
 	Collecting machine.GCConfig
 	// TSOSaveInterval is how far ahead the bound of timestamps is saved. LeaderLease is how long a leader may
-	// lead without renewing its lease, in whole seconds. If 0, they are 3 s and 2 s.
+	// lead without renewing its lease. If 0, they are 3 s and 0.5 s.
 	TSOSaveInterval, LeaderLease time.Duration
 	// QuotaBackendBytes is the size at which the embedded etcd rejects the writes of other programs;
 	// meta.DefaultQuota if 0.
@@ -120,8 +121,8 @@ func (c Config) check() (Config, error) {
 		return c, errors.Errorf("max replicas is %d; it must be at least 1", c.MaxReplicas)
 	case c.Collecting.Enable && c.Collecting.LifeTime <= 0:
 		return c, errors.Errorf("collections keep %v of the past; they must keep some", c.Collecting.LifeTime)
-	case c.LeaderLease != 0 && (c.LeaderLease < time.Second || c.LeaderLease%time.Second != 0):
-		return c, errors.Errorf("the leader's lease is %v; it must be a whole number of seconds", c.LeaderLease)
+	case c.LeaderLease != 0 && c.LeaderLease < minLeaderLease:
+		return c, errors.Errorf("the leader's lease is %v; it must be at least %v", c.LeaderLease, minLeaderLease)
 	case c.TSOSaveInterval != 0 && c.TSOSaveInterval < minTSOSaveInterval:
 		return c, errors.Errorf("the TSO save interval is %v; it must be at least %v", c.TSOSaveInterval, minTSOSaveInterval)
 	}

@@ -99,14 +99,14 @@ func (t *term) heartbeat(req *pdpb.RegionHeartbeatRequest) (*pdpb.RegionHeartbea
 	return t.refuse(req, err)
 }
 
-// command converts an order for a store. A leader whose lease has expired sends none, because the next leader
-// may have newer information.
+// command converts an order for a store, which may be nil. It waits while the lease has lapsed: a leader that
+// was replaced sends no order, because the next leader may have newer information.
 func (t *term) command(c *operator.Order) (*pdpb.RegionHeartbeatResponse, error) {
 	switch {
-	case !t.leadership.Holds():
-		return nil, errNotLeader
 	case c == nil:
 		return nil, nil
+	case !t.leadership.Confirm():
+		return nil, errNotLeader
 	case c.First:
 		t.log.Debug("an order is sent to a region's leader", zap.Uint64("region", c.Region), zap.Uint64("store", c.Leader.GetStoreId()),
 			zap.String("operator", c.For))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"math"
 	"net/http"
 	"strings"
 	"time"
@@ -75,7 +76,8 @@ func (s *Server) newAPI() *httpapi.API {
 		Refusals: func() []access.Refusal { return s.refusals.Recent(time.Now()) },
 		Trail:    s.trail, Safeguards: s.safeguards, Confirmed: s.revoked.confirmed, Members: s.askedMembers,
 		Items: map[string]any{
-			"name": c.Name, "data-dir": c.DataDir, "lease": int(c.LeaderLease.Seconds()),
+			"name": c.Name, "data-dir": c.DataDir,
+			"lease":             int(math.Ceil(c.LeaderLease.Seconds())), // PD's tools expect a whole number
 			"tso-save-interval": c.TSOSaveInterval.String(),
 			"client-urls":       strings.Join(c.ClientURLs, ","), "advertise-client-urls": strings.Join(c.AdvertiseClientURLs, ","),
 			"peer-urls": strings.Join(c.PeerURLs, ","), "advertise-peer-urls": strings.Join(c.AdvertisePeerURLs, ","),

@@ -17,8 +17,8 @@ func (s *service) AllocID(_ context.Context, req *pdpb.AllocIDRequest) (*pdpb.Al
 	}
 	res := &pdpb.AllocIDResponse{Header: t.header(), Count: req.GetCount()}
 	count := uint64(max(1, req.GetCount()))
-	err = t.sequencer.allocate(func(at machine.Now) (save *machine.Save, err error) {
-		first, save, err := t.machine.AllocIDs(count, at)
+	err = t.sequencer.allocate(func(machine.Now) (save *machine.Save, err error) {
+		first, save, err := t.machine.AllocIDs(count)
 		res.Id = first + count - 1
 		return save, err
 	})

@@ -201,34 +201,41 @@ func TestWritesFailAfterLossOfLeadership(t *testing.T) {
 	require.Equal(t, "invalid store ID 4, not found", res.GetHeader().GetError().GetMessage())
 }
 
-// P1: the server checks its leadership again after it has allocated a timestamp. The clock makes the lease
-// expire between the two checks.
-func TestTimestampIsDroppedWhenTheLeaseEndsMeanwhile(t *testing.T) {
-	var armed, looks atomic.Int64
+// P1: the server checks its lease after it has allocated a value, and holds the answer while the lease has
+// lapsed. A renewal releases it, and the loss of the leadership drops it. The clock makes the lease lapse
+// between the allocation and the check.
+func TestAnAnswerWaitsWhileTheLeaseHasLapsed(t *testing.T) {
+	const lease = 2 * time.Second
+	var ahead, looks atomic.Int64
 	inRequest := regexp.MustCompile(`\.(Tso|AllocID)\b`) // the loops in the background read the clock, too
 	r := newRig(t, func(cfg *server.Config) {
-		cfg.LeaderLease = time.Hour
+		cfg.LeaderLease = lease
 		cfg.Clocks.Monotonic = func() time.Time {
-			if armed.Load() > 0 && inRequest.Match(debug.Stack()) && looks.Add(1) > armed.Load() {
-				return time.Now().Add(2 * time.Hour)
+			if ahead.Load() > 0 && inRequest.Match(debug.Stack()) && looks.Add(1) > 1 {
+				return time.Now().Add(time.Duration(ahead.Load()))
 			}
 			return time.Now()
 		}
 	})
-	_, err := r.tso(1)
-	require.NoError(t, err)
-	r.allocID()
-	armed.Store(1)
-	_, err = r.tso(1)
-	requireCode(t, codes.Unavailable, "not leader", err)
-	require.Equal(t, int64(2), looks.Load())
-	looks.Store(0)
-	_, err = r.pd.AllocID(r.ctx, &pdpb.AllocIDRequest{Header: r.header()})
-	requireCode(t, codes.Unavailable, "not leader", err)
-	require.Equal(t, int64(2), looks.Load())
-	armed.Store(0)
-	_, err = r.tso(1)
-	require.NoError(t, err)
+	for _, request := range []func() error{
+		func() error { _, err := r.tso(1); return err },
+		func() error { _, err := r.pd.AllocID(r.ctx, &pdpb.AllocIDRequest{Header: r.header()}); return err },
+	} {
+		require.NoError(t, request())
+		looks.Store(0)
+		ahead.Store(int64(lease))
+		require.NoError(t, request())
+
+		looks.Store(0)
+		ahead.Store(int64(time.Hour))
+		result := make(chan error, 1)
+		go func() { result <- request() }()
+		require.Eventually(t, func() bool { return looks.Load() >= 2 }, soon, poll)
+		ahead.Store(0)
+		giveBack := r.usurp()
+		requireCode(t, codes.Unavailable, "not leader", <-result)
+		giveBack()
+	}
 }
 
 func TestMinTS(t *testing.T) {

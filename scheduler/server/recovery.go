@@ -65,7 +65,7 @@ func (u *storeRecovery) Begin(lost []uint64, limit time.Duration) error {
 	switch {
 	case u.end != nil:
 		return errRecoveryRuns
-	case !u.t.leadership.Holds():
+	case !u.t.leadership.Confirm():
 		return machine.ErrNotLeader
 	}
 	for _, id := range lost {

@@ -57,7 +57,11 @@ func (d *sequencer) serve(kind machine.Kind, q proposal) error {
 	for d.next(&r, q) == machine.Write {
 		r.Failed = d.write(r.Save)
 	}
-	return r.Result(d.t.clocks.Monotonic(), d.t.leadership.End())
+	now := d.t.clocks.Monotonic()
+	if kind == machine.Allocation {
+		d.t.leadership.AwaitEnd(now)
+	}
+	return r.Result(now, d.t.leadership.End())
 }
 
 // next advances a request to its next write, or to its answer.

@@ -74,8 +74,8 @@ func (s *service) AskSplit(_ context.Context, req *pdpb.AskSplitRequest) (*pdpb.
 
 // split returns the ids, or the header or status with the reason why there are none.
 func (t *term) split(region *metapb.Region, parts int) (list []machine.SplitIDs, h *pdpb.ResponseHeader, err error) {
-	err = t.sequencer.allocate(func(at machine.Now) (save *machine.Save, err error) {
-		list, save, err = t.machine.Split(region, parts, at)
+	err = t.sequencer.allocate(func(machine.Now) (save *machine.Save, err error) {
+		list, save, err = t.machine.Split(region, parts)
 		return save, err
 	})
 	if err != nil {

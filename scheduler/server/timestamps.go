@@ -40,7 +40,7 @@ func (t *term) timestamp(count uint32) (*pdpb.Timestamp, error) {
 		return save, err
 	}
 	err := t.timestamps.desk.allocate(next)
-	for stderrors.Is(err, machine.ErrLater) { // at the latest, the end of the lease ends this
+	for stderrors.Is(err, machine.ErrLater) {
 		time.Sleep(time.Millisecond)
 		err = t.timestamps.desk.allocate(next)
 	}
