@@ -65,10 +65,14 @@ func TestFollowersReplaceASilentLeader(t *testing.T) {
 	require.Zero(t, suspicions())
 
 	first.Mute(t)
+	written := make(chan error, 1)
+	go func() { written <- l.Store().Write(meta.Put("a", nil)) }()
 	require.Eventually(t, func() bool {
 		leader, known := others[0].EtcdLeader()
 		return known && leader.ID != first.Self().ID
 	}, soon, poll)
 	require.NotZero(t, suspicions(), "raft has waited for its timeout")
 	require.Zero(t, l.AwaitEnd(time.Now()), "the former leader has renewed its lease")
+	l.Resign()
+	require.ErrorContains(t, <-written, "canceled", "the write has waited for its timeout")
 }

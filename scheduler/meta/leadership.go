@@ -24,8 +24,11 @@ type Leadership struct {
 	end      atomic.Pointer[leaseEnd]
 	ctx      context.Context // ends with the leadership
 	cancel   context.CancelFunc
-	loseOnce sync.Once
-	renewing chan struct{} // closed after the renewing goroutine has ended
+	// writes is the context of the term's writes. Resign ends it.
+	writes    context.Context
+	endWrites context.CancelFunc
+	loseOnce  sync.Once
+	renewing  chan struct{} // closed after the renewing goroutine has ended
 }
 
 // leaseEnd is one end of the lease. extended is closed when a renewal has replaced it.
@@ -41,6 +44,7 @@ func newLeadership(n *Member, lease clientv3.LeaseID, revision int64, began time
 ) *Leadership {
 	l := &Leadership{node: n, lease: lease, revision: revision, moved: moved, renewing: make(chan struct{})}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
+	l.writes, l.endWrites = context.WithCancel(context.Background())
 	l.end.Store(&leaseEnd{election.Begun(began, n.cfg.Lease), make(chan struct{})})
 	go func() {
 		defer close(l.renewing)
@@ -82,7 +86,11 @@ func (l *Leadership) Store() *Store { return &Store{leadership: l} }
 
 // Resign gives up the leadership at once, so that another member need not wait until the lease expires. It
 // waits for the end of the renewing goroutine.
+//
+// Writes that have no result by then fail as undetermined. etcd never answers a write that a deposed leader
+// has proposed, and a member cannot campaign again while its term waits for that write's timeout.
 func (l *Leadership) Resign() {
+	defer l.endWrites()
 	l.lose("resigned")
 	<-l.renewing
 	ctx, cancel := context.WithTimeout(context.Background(), resignBy)

@@ -125,7 +125,7 @@ func (s *Store) commit(absent string, then []clientv3.Op) (bool, error) {
 	if absent != "" {
 		conditions = append(conditions, clientv3.Compare(clientv3.CreateRevision(l.node.key(absent)), "=", 0))
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), writeBy)
+	ctx, cancel := context.WithTimeout(l.writes, writeBy)
 	defer cancel()
 	res, err := l.node.client.Txn(ctx).If(conditions...).Then(then...).Else(clientv3.OpGet(leader)).Commit()
 	if err != nil {
