@@ -13,8 +13,8 @@ import (
 	"github.com/shoal-kv/shoal/sim/world"
 )
 
-// These are the timeouts of scheduler/client. The model's pauses are longer, and it does not ask other members
-// during an attempt, so it stays longer with a former leader.
+// These are the timeouts of scheduler/client. The model's pauses are longer, and it does not ask other
+// members during an attempt, so it stays longer with a former leader.
 const (
 	askMemberBy = 2 * time.Second
 	attemptBy   = 5 * time.Second

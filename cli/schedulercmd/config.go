@@ -48,8 +48,8 @@ type Config struct {
 	// cluster only if all answer that they have none either; otherwise it joins, in place of its former self, or
 	// waits.
 	Peers string `toml:"peers"`
-	// Lease is the number of seconds for which a leader may lead without renewing its lease. It may be a fraction.
-	// After the leader's death, the next leader waits for this time and a quarter more.
+	// Lease is the number of seconds for which a leader may lead without renewing its lease. It may be a
+	// fraction. After the leader's death, the next leader waits for this time and a quarter more.
 	Lease float64 `toml:"lease"`
 	// TSOSaveInterval is the length of time for which timestamps are reserved in advance.
 	TSOSaveInterval config.Duration `toml:"tso-save-interval"`

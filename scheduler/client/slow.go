@@ -12,7 +12,7 @@ import (
 // members. It believes only a member that names itself: a follower that is cut off from its group may name a
 // former leader for any time.
 
-// beginAttempt returns the context for one attempt at a leader. The caller calls end when the attempt is over.
+// beginAttempt returns the context for one attempt at a leader. The caller calls end after the attempt.
 func (c *Client) beginAttempt(ctx context.Context, l *leader) (_ context.Context, end func()) {
 	ctx, cancel := context.WithTimeout(ctx, attemptBy)
 	unbind := context.AfterFunc(l.ctx, cancel)

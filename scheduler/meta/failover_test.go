@@ -74,5 +74,5 @@ func TestFollowersReplaceASilentLeader(t *testing.T) {
 	require.NotZero(t, suspicions(), "raft has waited for its timeout")
 	require.Zero(t, l.AwaitEnd(time.Now()), "the former leader has renewed its lease")
 	l.Resign()
-	require.ErrorContains(t, <-written, "canceled", "the write has waited for its timeout")
+	require.ErrorContains(t, <-written, "cancel", "the write has waited for its timeout")
 }

@@ -37,8 +37,7 @@ func (s *Server) sought() bool {
 	return at != nil && s.cfg.Clocks.Monotonic().Sub(*at) < machine.SoughtFor
 }
 
-// checkReachEvery is short because a resignation is late by up to twice this time. Stores look for another
-// leader only every five seconds, so one second more can cost their clients five.
+// checkReachEvery is short because a resignation is late by up to twice this time, and clients wait as long.
 const checkReachEvery = 250 * time.Millisecond
 
 // resignIfUnreached transfers the leadership if the stores reach only another scheduler. It returns when the
