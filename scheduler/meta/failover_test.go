@@ -55,9 +55,9 @@ func TestFollowersReplaceASilentLeader(t *testing.T) {
 	core, logs := observer.New(zap.InfoLevel)
 	all := startThree(t, func(cfg *meta.Config) { cfg.Logger = zap.New(core) })
 	first, others := etcdLeader(t, all...)
-	defer first.Crash()
-	defer others[0].Close()
-	defer others[1].Close()
+	for _, n := range all {
+		t.Cleanup(n.Crash) // Close would try to transfer the leadership to the silent member
+	}
 	suspicions := func() int { return logs.FilterMessageSnippet("is silent").Len() }
 	l := campaign(t, first)
 	defer l.Resign()
