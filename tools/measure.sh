@@ -7,8 +7,11 @@
 #   shop           an application's twelve loads beside PostgreSQL and MongoDB, or beside another build; 20 minutes;
 #                  FLAGS=--help explains it
 #   regions        writes and transactions in many regions, with raft's work for each; FLAGS="--baseline FILE"
-#   guards         this build beside an earlier one where larger batches could harm: a lone client, the p99, twelve
-#                  stores, and a killed store; FLAGS=FILE names that build; 20 minutes
+#   guards         this build beside an earlier one where larger batches could harm: a lone client, the p99, and twelve
+#                  stores; FLAGS=FILE names that build; 15 minutes
+#   failover       the longest wait of any call of package shoal when a process fails; 20 minutes; the environment may set
+#                  FAULTS="store-killed store-hangs scheduler-killed scheduler-hangs", TRIALS=10, REGIONS="6 1100", and
+#                  SHOAL_BIN, which names other servers for this tree's client
 #   aged           scans of keys with 50 versions, and what they cost the writers of those keys; FLAGS="--baseline FILE"
 #   network        the round trips in a row of each operation, and the rate of a snapshot for a distant store
 #   capped         stores with a CPU quota: what more stores add, the balance of load, and the p99 during a repair;
@@ -46,6 +49,11 @@ postgresql)
 regions) tools/bench/benchmarks.sh --only 'large-bank.*|txn-200|raw-500|raw-3000' --results bin/regions.jsonl "$@" ;;
 aged) tools/bench/benchmarks.sh --only 'aged-.*' --results bin/aged.jsonl "$@" ;;
 guards | network | scale | http | leases | shop) "tools/bench/$name.sh" "$@" ;;
+failover)
+	[ -n "${SHOAL_BIN:-}" ] || make -s build
+	SHOAL_BIN=$(realpath -e "${SHOAL_BIN:-bin/shoal}") SHOAL_TEST_SIZE=full \
+		go test -vet=off -tags badger,e2e -count=1 -timeout 0 -v -run TestFailoverOfPackageShoal "$@" ./test/e2e/failover
+	;;
 capped)
 	go build -o bin/zipfgets ./tools/bench/zipfgets
 	tools/bench/capped.sh "$@"

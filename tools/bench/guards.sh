@@ -5,7 +5,6 @@
 #   one       transfers in one region, with one client and with 64
 #   regions   transfers in 18 regions with one client and with 512, and the p99 at half of the baseline's capacity
 #   twelve    transfers in 36 regions on twelve stores
-#   kill      the longest transfer in 500 regions when one of three stores is killed during a run
 #
 # The environment may set the TURNS (5), the RUN of one figure in seconds (10), and the REGIONS of any part.
 set -euo pipefail
@@ -15,7 +14,7 @@ turns=${TURNS:-5} run=${RUN:-10} keys=100000
 # shellcheck source=tools/bench/clusters.sh
 source "$(dirname "${BASH_SOURCE[0]}")/clusters.sh"
 needs curl jq
-declare -A binary=([baseline]=$(realpath -e "$1") [shoal]=$shoal) first_store
+declare -A binary=([baseline]=$(realpath -e "$1") [shoal]=$shoal)
 shift
 
 # start_store BUILD N starts a store of a build's cluster.
@@ -23,7 +22,6 @@ start_store() {
 	local port=$((${pd[$1]#*:} + 2 * $2))
 	start "$1-$2" "${binary[$1]}" store --pd "${pd[$1]}" --data-dir "$work/$1-$2" --addr 127.0.0.1:$port \
 		--status-addr 127.0.0.1:$((port + 1))
-	[ "$2" != 1 ] || first_store[$1]=${started[-1]}
 }
 
 bank() { "${binary[$1]}" bench txn --pd "${pd[$1]}" --client shoal --keys $keys -q -o json "${@:2}"; }
@@ -49,16 +47,6 @@ start_divided() {
 figure() {
 	bank "$1" --loaded --warmup 1s --duration "${run}s" --seed $RANDOM "${@:3}" |
 		jq "if .total.errors > 0 then error(.first_error) else .total.$2 | round end"
-}
-
-# longest_after_kill BUILD prints the longest transfer of a run in which a store is killed, and starts that store again.
-longest_after_kill() {
-	figure "$1" max_us &
-	sleep $((run / 2))
-	{ kill -KILL "${first_store[$1]}"; wait "${first_store[$1]}" || true; } 2>/dev/null
-	wait $!
-	start_store "$1" 1
-	retry has_even_stores "$1" || fail "$(ctl "$1" explain balance)"
 }
 
 median() { sort -n "$work/$1.runs" | sed -n "$(((turns + 1) / 2))p"; }
@@ -97,13 +85,8 @@ part_twelve() {
 	row 'twelve stores: transfers per second' figure per_second
 }
 
-part_kill() {
-	start_divided 3 500
-	row 'kill -9: the longest transfer in us' longest_after_kill
-}
-
-[ $# -gt 0 ] || set -- one regions twelve kill
-for part; do declare -F "part_$part" >/dev/null || fail "There is no part $part: choose one, regions, twelve or kill."; done
+[ $# -gt 0 ] || set -- one regions twelve
+for part; do declare -F "part_$part" >/dev/null || fail "There is no part $part: choose one, regions or twelve."; done
 printf '%-50s %26s %26s %6s\n' '' baseline 'this build' ratio
 for part; do
 	"part_$part"

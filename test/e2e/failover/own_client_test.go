@@ -3,9 +3,16 @@
 package failover
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
 	"slices"
 	"strconv"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -16,73 +23,194 @@ import (
 	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
-// TestFailoverOfPackageShoal measures the figures of docs/operate/sizing.md: how long an Update takes that
-// begins just after a leader has failed. No call may fail, and each one must count exactly once.
+// A fault is one of the measured failures. limit is the longest wait that any trial may have.
+type fault struct {
+	name          string
+	victim        func(*testing.T, *process.Cluster) *process.Process
+	fail, recover func(*process.Process)
+	limit         time.Duration
+}
+
+var faults = []fault{
+	{"store-killed", firstStore, (*process.Process).Kill, (*process.Process).Start, 3 * time.Second},
+	{"store-hangs", firstStore, (*process.Process).Suspend, (*process.Process).Resume, 3 * time.Second},
+	{"scheduler-killed", leaderOf, (*process.Process).Kill, (*process.Process).Start, 5 * time.Second},
+	{"scheduler-hangs", leaderOf, (*process.Process).Suspend, (*process.Process).Resume, 5 * time.Second},
+}
+
+// TestFailoverOfPackageShoal measures the figures of docs/operate/sizing.md: the longest wait of any call of
+// a light load while a process fails. One client outlives all trials, as a program would. No call may fail,
+// and each transaction must count exactly once. `make measure` lists the variables that select the trials.
 func TestFailoverOfPackageShoal(t *testing.T) {
 	size.OnlyFull(t)
-	const runs = 5
-	c := process.StartGroup(t, process.Binary(t), 3, 3)
+	selected := slices.DeleteFunc(slices.Clone(faults), func(f fault) bool {
+		return !slices.Contains(words("FAULTS", f.name), f.name)
+	})
+	require.Len(t, words("FAULTS", strings.Repeat("any ", len(faults))), len(selected), "FAULTS has an unknown name")
+	bin, trials := process.Binary(t), number(t, words("TRIALS", "10")[0])
+	for _, regions := range words("REGIONS", "6 1100") {
+		t.Run(regions+"-regions", func(t *testing.T) {
+			c := process.StartGroup(t, bin, 3, 3)
+			load := newLightLoad(t, c, number(t, regions))
+			for _, f := range selected {
+				load.measure(t, c, f, trials)
+			}
+			load.checkSum(t)
+		})
+	}
+}
+
+// words returns the list in an environment variable.
+func words(variable, byDefault string) []string {
+	return strings.Fields(strings.ReplaceAll(cmp.Or(os.Getenv(variable), byDefault), ",", " "))
+}
+
+func number(t *testing.T, word string) int {
+	n, err := strconv.Atoi(word)
+	require.NoError(t, err)
+	require.Positive(t, n)
+	return n
+}
+
+// firstStore waits until the first store leads a fair share of the regions again, and returns it.
+func firstStore(t *testing.T, c *process.Cluster) *process.Process {
+	require.Eventually(t, func() bool {
+		var list struct {
+			Stores []struct {
+				Store  struct{ Address string }
+				Status struct {
+					Leaders int `json:"leader_count"`
+					Regions int `json:"region_count"`
+				}
+			}
+		}
+		c.Ask("/pd/api/v1/stores", &list)
+		for _, s := range list.Stores {
+			if s.Store.Address == c.Addrs[0] {
+				return s.Status.Leaders >= max(1, s.Status.Regions/4)
+			}
+		}
+		return false
+	}, patience, 10*poll, "the first store leads regions")
+	return c.Stores[0]
+}
+
+const (
+	loadKeys = 110_000
+	// The load begins a get and a transaction in each interval, whether or not the earlier ones have ended.
+	loadInterval = 10 * time.Millisecond
+	// The load of a trial begins before the fault, and continues after it.
+	beforeFault, afterFault = 3 * time.Second, 3 * time.Second
+)
+
+// lightLoad gets random keys, and adds one to two random keys in each transaction.
+type lightLoad struct {
+	db      *shoal.DB
+	regions int
+
+	mu        sync.Mutex
+	longest   time.Duration
+	failures  []error
+	committed int
+}
+
+func loadKey(n int) []byte { return fmt.Appendf(nil, "%06d", n) }
+
+func newLightLoad(t *testing.T, c *process.Cluster, regions int) *lightLoad {
+	var boundaries []string
+	for i := regions - 1; i > 0; i-- { // descending, because Split divides the first region
+		boundaries = append(boundaries, string(loadKey(i*loadKeys/regions)))
+	}
+	for some := range slices.Chunk(boundaries, 100) {
+		slices.Reverse(some)
+		want := len(c.Regions()) + len(some)
+		c.Split(some...)
+		require.Eventually(t, func() bool { return len(c.Regions()) == want }, patience, 10*poll)
+	}
 	c.WaitSettled()
 	db, err := shoal.Open(t.Context(), c.Endpoints(), shoal.Options{})
 	require.NoError(t, err)
-	defer db.Close()
-	commits := &counter{t: t, db: db}
+	t.Cleanup(func() { _ = db.Close() })
+	l := &lightLoad{db: db, regions: regions}
+	l.checkSum(t) // the client learns all routes
+	return l
+}
 
-	type P = *process.Process
-	store := func() P { return c.Stores[c.Leading(0)] }
-	scheduler := func() P { return leaderOf(t, c) }
-	for _, event := range []struct {
-		name          string
-		victim        func() P
-		fail, recover func(P)
-	}{
-		{"the leading store is killed", store, P.Kill, P.Start},
-		{"the leading store hangs", store, P.Suspend, P.Resume},
-		{"the leading scheduler is killed", scheduler, P.Kill, P.Start},
-		{"the leading scheduler hangs", scheduler, P.Suspend, P.Resume},
-	} {
-		var took []time.Duration
-		for range runs {
-			leaderOf(t, c)
-			c.WaitWhole()
-			commits.runFor(3 * time.Second) // the connections to the previous victim end their backoff
-			victim := event.victim()
-			event.fail(victim)
-			took = append(took, commits.increment())
-			event.recover(victim)
-		}
-		slices.Sort(took)
-		t.Logf("%s: the next transaction took %v (median); all: %v", event.name, took[runs/2], took)
+// measure runs the trials of a fault, and prints their results.
+func (l *lightLoad) measure(t *testing.T, c *process.Cluster, f fault, trials int) {
+	var waits []time.Duration
+	l.failures = nil
+	for range trials {
+		leaderOf(t, c)
+		c.WaitWhole()
+		victim := f.victim(t, c)
+		var calls sync.WaitGroup
+		l.longest = 0
+		l.beginCalls(&calls, beforeFault+rand.N(time.Second)) // the fault meets the timers at any phase
+		f.fail(victim)
+		l.beginCalls(&calls, afterFault)
+		calls.Wait()
+		f.recover(victim)
+		waits = append(waits, l.longest.Round(10*time.Millisecond))
+	}
+	sorted := slices.Sorted(slices.Values(waits))
+	fmt.Printf("%-16s %4d regions: median %v, longest %v, %d failed calls; trials: %v\n",
+		f.name, l.regions, sorted[trials/2], sorted[trials-1], len(l.failures), waits)
+	require.Len(t, c.Regions(), l.regions, "no regions have merged")
+	if len(l.failures) > 0 {
+		t.Errorf("%s: the first failure: %v", f.name, l.failures[0])
+	}
+	if sorted[trials-1] > f.limit {
+		t.Errorf("%s: a call has waited for longer than %v", f.name, f.limit)
 	}
 }
 
-// counter increments one key, and knows the value that the key must have.
-type counter struct {
-	t     *testing.T
-	db    *shoal.DB
-	value int
+func (l *lightLoad) beginCalls(calls *sync.WaitGroup, d time.Duration) {
+	ticker := time.NewTicker(loadInterval)
+	defer ticker.Stop()
+	for began := time.Now(); time.Since(began) < d; <-ticker.C {
+		calls.Go(func() { l.call(l.get) })
+		calls.Go(func() { l.call(l.add) })
+	}
 }
 
-// increment returns how long its transaction has taken.
-func (c *counter) increment() time.Duration {
-	ctx, cancel := context.WithTimeout(c.t.Context(), 30*time.Second)
+func (l *lightLoad) call(run func(context.Context) error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	key, began := []byte("counter"), time.Now()
-	var value []byte
-	require.NoError(c.t, c.db.Update(ctx, func(tx *shoal.Tx) (err error) {
-		if err := tx.Add(key, 1); err != nil {
-			return err
-		}
-		value, err = tx.Get(key)
-		return err
-	}))
-	c.value++
-	require.Equal(c.t, strconv.Itoa(c.value), string(value))
-	return time.Since(began).Round(10 * time.Millisecond)
+	began := time.Now()
+	err := run(ctx)
+	took := time.Since(began)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.longest = max(l.longest, took); err != nil {
+		l.failures = append(l.failures, err)
+	}
 }
 
-func (c *counter) runFor(d time.Duration) {
-	for began := time.Now(); time.Since(began) < d; {
-		c.increment()
+func (l *lightLoad) get(ctx context.Context) error {
+	if _, err := l.db.Get(ctx, loadKey(rand.N(loadKeys))); !errors.Is(err, shoal.ErrNotFound) {
+		return err
 	}
+	return nil
+}
+
+func (l *lightLoad) add(ctx context.Context) error {
+	first, second := loadKey(rand.N(loadKeys)), loadKey(rand.N(loadKeys))
+	err := l.db.Update(ctx, func(tx *shoal.Tx) error { return cmp.Or(tx.Add(first, 1), tx.Add(second, 1)) })
+	if err == nil {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.committed++
+	}
+	return err
+}
+
+// checkSum checks that each transaction has counted exactly once.
+func (l *lightLoad) checkSum(t *testing.T) {
+	sum := 0
+	for row, err := range l.db.Scan(t.Context(), shoal.Range{}) {
+		require.NoError(t, err)
+		sum += number(t, string(row.Value))
+	}
+	require.Equal(t, 2*l.committed, sum)
 }
