@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"slices"
 	"strconv"
@@ -32,8 +33,8 @@ type fault struct {
 }
 
 var faults = []fault{
-	{"store-killed", firstStore, (*process.Process).Kill, (*process.Process).Start, 3 * time.Second},
-	{"store-hangs", firstStore, (*process.Process).Suspend, (*process.Process).Resume, 3 * time.Second},
+	{"store-killed", leadingStore, (*process.Process).Kill, (*process.Process).Start, 3 * time.Second},
+	{"store-hangs", leadingStore, (*process.Process).Suspend, (*process.Process).Resume, 3 * time.Second},
 	{"scheduler-killed", leaderOf, (*process.Process).Kill, (*process.Process).Start, 5 * time.Second},
 	{"scheduler-hangs", leaderOf, (*process.Process).Suspend, (*process.Process).Resume, 5 * time.Second},
 }
@@ -72,27 +73,44 @@ func number(t *testing.T, word string) int {
 	return n
 }
 
-// firstStore waits until the first store leads a fair share of the regions again, and returns it.
-func firstStore(t *testing.T, c *process.Cluster) *process.Process {
+// mostLeading returns the index of the store that leads most regions, and their number.
+func mostLeading(c *process.Cluster) (store, leaders int) {
+	var list struct {
+		Stores []struct {
+			Store  struct{ Address string }
+			Status struct {
+				Leaders int `json:"leader_count"`
+			}
+		}
+	}
+	c.Ask("/pd/api/v1/stores", &list)
+	for _, s := range list.Stores {
+		if s.Status.Leaders > leaders {
+			store, leaders = slices.Index(c.Addrs, s.Store.Address), s.Status.Leaders
+		}
+	}
+	return store, leaders
+}
+
+func leadingStore(_ *testing.T, c *process.Cluster) *process.Process {
+	store, _ := mostLeading(c)
+	return c.Stores[store]
+}
+
+// awaitRecovery waits until all processes serve, and the last victim has got leaders back.
+func (l *lightLoad) awaitRecovery(t *testing.T, c *process.Cluster) {
+	leaderOf(t, c)
+	for i := range c.Stores { // the scheduler does not notice a short failure
+		require.Eventually(t, func() bool {
+			_, status := c.Request(http.MethodGet, "http://"+c.Status[i]+"/ready", "")
+			return status == http.StatusOK
+		}, patience, 10*poll)
+	}
+	c.WaitWhole()
 	require.Eventually(t, func() bool {
-		var list struct {
-			Stores []struct {
-				Store  struct{ Address string }
-				Status struct {
-					Leaders int `json:"leader_count"`
-					Regions int `json:"region_count"`
-				}
-			}
-		}
-		c.Ask("/pd/api/v1/stores", &list)
-		for _, s := range list.Stores {
-			if s.Store.Address == c.Addrs[0] {
-				return s.Status.Leaders >= max(1, s.Status.Regions/4)
-			}
-		}
-		return false
-	}, patience, 10*poll, "the first store leads regions")
-	return c.Stores[0]
+		_, leaders := mostLeading(c)
+		return leaders > 0 && leaders <= l.regions*2/5+1
+	}, patience, 10*poll, "the leaders are balanced")
 }
 
 const (
@@ -117,6 +135,10 @@ type lightLoad struct {
 func loadKey(n int) []byte { return fmt.Appendf(nil, "%06d", n) }
 
 func newLightLoad(t *testing.T, c *process.Cluster, regions int) *lightLoad {
+	db, err := shoal.Open(t.Context(), c.Endpoints(), shoal.Options{})
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = db.Close() })
+	require.NoError(t, db.Delete(t.Context(), loadKey(0))) // earlier releases split an unused cluster at raw keys
 	var boundaries []string
 	for i := regions - 1; i > 0; i-- { // descending, because Split divides the first region
 		boundaries = append(boundaries, string(loadKey(i*loadKeys/regions)))
@@ -128,9 +150,6 @@ func newLightLoad(t *testing.T, c *process.Cluster, regions int) *lightLoad {
 		require.Eventually(t, func() bool { return len(c.Regions()) == want }, patience, 10*poll)
 	}
 	c.WaitSettled()
-	db, err := shoal.Open(t.Context(), c.Endpoints(), shoal.Options{})
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = db.Close() })
 	l := &lightLoad{db: db, regions: regions}
 	l.checkSum(t) // the client learns all routes
 	return l
@@ -141,12 +160,11 @@ func (l *lightLoad) measure(t *testing.T, c *process.Cluster, f fault, trials in
 	var waits []time.Duration
 	l.failures = nil
 	for range trials {
-		leaderOf(t, c)
-		c.WaitWhole()
-		victim := f.victim(t, c)
+		l.awaitRecovery(t, c)
 		var calls sync.WaitGroup
 		l.longest = 0
 		l.beginCalls(&calls, beforeFault+rand.N(time.Second)) // the fault meets the timers at any phase
+		victim := f.victim(t, c)
 		f.fail(victim)
 		l.beginCalls(&calls, afterFault)
 		calls.Wait()
