@@ -6,7 +6,7 @@ var pitfallBugs = []bug{
 	// Elections and leadership.
 	{
 		name: "transfer-to-a-peer-that-is-down", pitfall: "R7", file: "kv/raftstore/machine/op_transfer.go",
-		old:    `	case !p.answers(ho.round, q):`,
+		old:    `	case !p.answers(ho.round, q) || ho.stores.isSilent(q.StoreId):`,
 		broken: `	case false:`,
 	},
 	{

@@ -10,8 +10,7 @@ type Raftstore struct {
 	// BaseTickInterval is raft's unit of time: elections and heartbeats are counted in it.
 	BaseTickInterval Duration `toml:"raft-base-tick-interval"`
 	// ElectionTimeoutTicks is the least number of ticks without a leader after which a replica campaigns. Each
-	// replica waits for a random time between this number and twice as many. It must be more than twice
-	// HeartbeatTicks.
+	// replica waits for between this number and twice as many. It must be more than twice HeartbeatTicks.
 	ElectionTimeoutTicks int `toml:"raft-election-timeout-ticks"`
 	// HeartbeatTicks is the number of ticks between two heartbeats of a leader.
 	HeartbeatTicks int `toml:"raft-heartbeat-ticks"`

@@ -1,29 +1,40 @@
 package machine
 
-import "github.com/pingcap/kvproto/pkg/metapb"
+import (
+	"github.com/pingcap/kvproto/pkg/metapb"
+
+	"github.com/shoal-kv/shoal/raft"
+)
 
 // Raft draws each election timeout at random, so that two followers seldom campaign together. But a store
-// leads hundreds of regions. When it dies, the followers of some region have all drawn a long timeout, and
+// leads hundreds of regions. When it fails, the followers of some region have all drawn a long timeout, and
 // those of another region split their votes. A client with keys in many regions waits for the slowest region.
 //
-// So if a leader is silent and its store is unreachable, the followers campaign in an order that each of them
-// computes from the region. The first voter gets a short timeout, and the others get long ones. If the first
-// voter's log is behind, its pre-vote makes a voter with a newer log campaign (raft's hastenCampaign). Safety
-// does not depend on the order: the timeouts stay within raft's range, and votes are held as usual.
+// So the followers of a silent leader campaign in an order that each of them computes from the region. The
+// first voter gets a short timeout, and the others get long ones. If the first voter's log is behind, its
+// pre-vote makes a voter with a newer log campaign (raft's hastenCampaign).
 //
-// A paused store stays reachable until the queue of its messages overflows. So the timeouts stay random, and
-// the store keeps some of its leaders after a short pause.
+// If the leader's whole store is down, the first voter does not wait for its timeout. It requests pre-votes
+// as soon as it holds its own vote no longer. The other voters may hold theirs a little longer, because their
+// stores tick at other moments, or have lost ticks under load. They ignore the request then, so the first
+// voter repeats it at each tick.
+//
+// Safety depends on none of this. Raft neither campaigns nor votes while it holds its vote (R11), and a
+// pre-vote that is ignored changes nothing.
 
-// orderCampaign sets a follower's election timeout if its leader's store is unreachable. Call it only after a
-// second sign of a failure: the leader's silence, or another follower's campaign. Raft keeps the timeout for
-// the whole term, so otherwise one broken connection would shorten the timeouts under a living leader.
-func (n *neighbours) orderCampaign(p *peer) {
-	if !n.isUnreachable(p.leader().GetStoreId()) {
-		return
-	}
-	place, voters := -1, 0
+// maxEarlyCampaigns limits the pre-votes that a machine starts or repeats in a tick before their timeouts.
+// Otherwise the failure of a store with very many regions would overflow the queues of messages.
+const maxEarlyCampaigns = 512
+
+// beginTick renews the limit of early campaigns.
+func (n *neighbours) beginTick() { n.earlyCampaigns = 0 }
+
+// rank returns a follower's place in the order of campaigns, from 0 on. It returns -1 if the peer knows no
+// leader, or has no vote.
+func (n *neighbours) rank(p *peer) int {
+	leader, place, voters := p.leader(), -1, 0
 	for _, q := range p.region.Peers {
-		if n.isUnreachable(q.StoreId) || q.Role == metapb.PeerRole_Learner {
+		if q.Id == leader.GetId() || n.isDown(q.StoreId) || q.Role == metapb.PeerRole_Learner {
 			continue
 		}
 		if q.Id == p.id {
@@ -31,16 +42,41 @@ func (n *neighbours) orderCampaign(p *peer) {
 		}
 		voters++
 	}
-	if place < 0 {
-		return
+	if leader == nil || place < 0 {
+		return -1
 	}
 	// Region IDs often rise in constant steps, so the ID itself could choose the same store for all regions.
-	hash := int(p.regionID * 0x9E3779B97F4A7C15 >> 40)
-	if rank := (place + hash) % voters; rank > 0 {
-		p.node.SetCampaignDelay(n.cfg.ElectionTicks/2 + rank)
+	return (place + int(p.regionID*0x9E3779B97F4A7C15>>40)) % voters
+}
+
+// orderCampaign sets the election timeout of a follower whose leader is silent. The first voter's timeout is
+// not the shortest possible one, because a leader on a living store may only be slow.
+func (n *neighbours) orderCampaign(p *peer) {
+	switch rank := n.rank(p); {
+	case rank == 0:
+		p.node.SetCampaignDelay(n.cfg.ElectionTicks / 3)
+	case rank > 0:
+		p.node.SetCampaignDelay(n.cfg.ElectionTicks*2/3 + rank)
+	}
+}
+
+// campaignEarly follows a peer's tick. It starts or repeats the pre-vote of a first voter whose leader's
+// store is down. Without pre-votes, a campaign that comes too early would waste a term and a timeout.
+func (n *neighbours) campaignEarly(p *peer) {
+	if !n.cfg.PreVote || n.earlyCampaigns >= maxEarlyCampaigns {
 		return
 	}
-	// The other voters ignore a campaign while they hold their votes, and their stores tick at other moments.
-	// So the delay is at least one tick. The hash spreads the elections over a few ticks.
-	p.node.SetCampaignDelay(1 + hash/voters%max(n.cfg.ElectionTicks/3, 1))
+	timeout, state := uint64(n.cfg.ElectionTicks), p.node.Raft.State
+	switch {
+	case state == raft.StatePreCandidate && p.ticks < p.succession.repeatUntil:
+	case state == raft.StateFollower && p.node.SilentTicks() >= timeout && n.isDown(p.leader().GetStoreId()) &&
+		n.rank(p) == 0:
+		p.succession.repeatUntil = p.ticks + timeout
+	default:
+		return
+	}
+	_ = p.node.Campaign() // it has no error, and no effect while the peer must not campaign
+	if p.node.Raft.State != raft.StateFollower {
+		n.earlyCampaigns++
+	}
 }

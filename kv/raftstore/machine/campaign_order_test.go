@@ -10,11 +10,11 @@ import (
 
 // tickWithout runs a tick on two stores that cannot reach the third one, and delivers their other messages.
 // Both tick before any message arrives, so two campaigns in the same tick split the votes.
-func (stores trio) tickWithout(lost uint64) {
+func (stores trio) tickWithout(lost uint64, mail ...Mail) {
 	living := slices.DeleteFunc(stores[:], func(g *rig) bool { return g.raft.cfg.StoreID == lost })
 	for _, g := range living {
 		g.now += 100
-		g.run(Unreachable{StoreID: lost}, Tick{})
+		g.run(append(mail, Tick{})...)
 	}
 	for len(living[0].sent)+len(living[1].sent) > 0 {
 		received := [][]*raft_serverpb.RaftMessage{living[1].sent, living[0].sent}
@@ -38,25 +38,93 @@ func (g *rig) countLeaders() (n int) {
 	return n
 }
 
-func TestAllRegionsOfADeadStoreElectLeadersEarly(t *testing.T) {
+func TestAllRegionsOfAFailedStoreElectLeadersWhenTheirHoldsEnd(t *testing.T) {
 	const regions = 36
-	for name, stores := range map[string]trio{
-		"heartbeats":  newTrio(t, regions),
-		"pair leases": newPairedTrio(t, regions),
-	} {
+	for _, sign := range []Mail{Unreachable{StoreID: 1}, storeSilent{1}} {
+		stores := newPairedTrio(t, regions)
 		timeout := stores[0].raft.cfg.ElectionTicks
 		orphans, before := stores[0].countLeaders(), stores[1].countLeaders()
-		require.Greater(t, orphans, regions/5, name)
-		for range timeout - 1 {
-			stores.tickWithout(1)
+		require.Greater(t, orphans, regions/5)
+		for range timeout - 2 {
+			stores.tickWithout(1, sign)
 		}
-		require.Equal(t, regions-orphans, stores[1].countLeaders()+stores[2].countLeaders(), "%s: votes are held", name)
-		for range 1 + timeout/3 {
-			stores.tickWithout(1)
+		require.Equal(t, regions-orphans, stores[1].countLeaders()+stores[2].countLeaders(), "%T: votes are held", sign)
+		for range 2 {
+			stores.tickWithout(1, sign)
 		}
-		require.Equal(t, regions, stores[1].countLeaders()+stores[2].countLeaders(), name)
-		require.InEpsilon(t, orphans/2, stores[1].countLeaders()-before, 0.4, "%s: both stores get leaders", name)
+		require.Equal(t, regions, stores[1].countLeaders()+stores[2].countLeaders(), "%T", sign)
+		require.InEpsilon(t, orphans/2, stores[1].countLeaders()-before, 0.4, "%T: both stores get leaders", sign)
 	}
+}
+
+// voters returns the store of region 1's leader, and its followers in the order of their campaigns.
+func (stores trio) voters() (leader uint64, first, second *rig) {
+	leader = stores.leaderOf(1).raft.cfg.StoreID
+	first, second = stores[leader%3], stores[(leader+1)%3]
+	if first.raft.stores.rank(first.raft.peers.find(1)) > 0 {
+		first, second = second, first
+	}
+	return leader, first, second
+}
+
+// A store under load loses ticks, so its followers support their leader for longer.
+func TestTheFirstVoterRepeatsAPreVoteThatWasIgnored(t *testing.T) {
+	const lag = 2
+	stores := newPairedTrio(t, 1)
+	stores.followerAfterHeartbeat()
+	leader, first, _ := stores.voters()
+	for range lag {
+		first.tickAlone()
+	}
+	for range first.raft.cfg.ElectionTicks {
+		require.Zero(t, first.countLeaders())
+		stores.tickWithout(leader, storeSilent{leader})
+	}
+	require.Equal(t, 1, first.countLeaders())
+}
+
+func TestASilentLeaderOnALivingStoreGetsMoreTime(t *testing.T) {
+	stores := newPairedTrio(t, 1)
+	stores.followerAfterHeartbeat()
+	leader, first, second := stores.voters()
+	first.run(storeSilent{leader}, storeAlive{leader, 7})
+	require.Equal(t, 13, ticksUntilCampaign(first))
+	require.Equal(t, 17, ticksUntilCampaign(second))
+}
+
+// A read or a campaign wakes the follower just before its store detects the silence.
+func TestTheHibernationOfAWokenFollowerCountsUntilItHearsItsLeader(t *testing.T) {
+	for _, heard := range []bool{false, true} {
+		stores := newTrio(t, 1)
+		g := stores.followerAfterHeartbeat()
+		p := g.raft.peers.find(1)
+		g.raft.hibernator.hibernate(p)
+		for range 40 {
+			g.tickAlone()
+		}
+		require.False(t, g.grantsPreVote())
+		if heard {
+			stores.followerAfterHeartbeat()
+		}
+		g.run(storeSilent{p.leader().StoreId})
+		require.Equal(t, !heard, p.node.SilentTicks() >= uint64(g.raft.cfg.ElectionTicks))
+		require.Equal(t, !heard, g.grantsPreVote())
+	}
+}
+
+func TestEarlyCampaignsHaveALimit(t *testing.T) {
+	stores := newPairedTrio(t, 1)
+	stores.followerAfterHeartbeat()
+	leader, first, _ := stores.voters()
+	for range first.raft.cfg.ElectionTicks {
+		first.tickAlone()
+	}
+	first.run(storeSilent{leader})
+	p := first.raft.peers.find(1)
+	first.raft.stores.earlyCampaigns = maxEarlyCampaigns
+	first.raft.stores.campaignEarly(p)
+	require.NotNil(t, p.leader())
+	require.Equal(t, 1, ticksUntilCampaign(first), "each tick has its own limit")
 }
 
 func TestABrokenConnectionToALivingLeaderChangesNoTimeout(t *testing.T) {

@@ -18,6 +18,8 @@ type succession struct {
 	until uint64
 	// to is the peer to which this one has transferred its leadership, and term the term in which it did.
 	to, term uint64
+	// repeatUntil is the tick until which this peer repeats a pre-vote at each tick (campaign_order.go).
+	repeatUntil uint64
 }
 
 // expectElection makes requests wait on this peer while it campaigns, at most for an election timeout.

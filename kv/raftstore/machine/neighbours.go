@@ -13,9 +13,13 @@ type neighbours struct {
 
 	// unreachableAt contains the tick at which the transport last lost messages to a store.
 	unreachableAt map[uint64]uint64
-	// alive contains the boot ID of every store that is known to be alive (liveness.go).
+	// alive contains the boot ID of every store that is known to be alive, and silent the stores that were
+	// alive before (liveness.go).
 	alive  map[uint64]uint64
+	silent map[uint64]bool
 	advice leaderAdvice
+	// earlyCampaigns counts those of the current tick (campaign_order.go).
+	earlyCampaigns int
 }
 
 func (n *neighbours) markUnreachable(storeID uint64) { n.unreachableAt[storeID] = n.ticks }
@@ -26,14 +30,26 @@ func (n *neighbours) isUnreachable(storeID uint64) bool {
 	return found && n.ticks-at <= 2*uint64(n.cfg.ElectionTicks)
 }
 
+// isSilent reports whether a store has sent no liveness message for an election timeout.
+func (n *neighbours) isSilent(storeID uint64) bool { return n.silent[storeID] }
+
+// isDown reports whether a store is unreachable, as after its death, or silent, as while it hangs.
+func (n *neighbours) isDown(storeID uint64) bool {
+	return n.isSilent(storeID) || n.isUnreachable(storeID)
+}
+
 // markAlive records a store's boot ID, and reports whether the store has restarted.
 func (n *neighbours) markAlive(storeID, bootID uint64) (restarted bool) {
 	before := n.alive[storeID]
 	n.alive[storeID] = bootID
+	delete(n.silent, storeID)
 	return before != 0 && before != bootID
 }
 
-func (n *neighbours) markSilent(storeID uint64) { delete(n.alive, storeID) }
+func (n *neighbours) markSilent(storeID uint64) {
+	delete(n.alive, storeID)
+	n.silent[storeID] = true
+}
 
 // bootIDOf returns the boot ID of a store, or 0 if the store is not known to be alive.
 func (n *neighbours) bootIDOf(storeID uint64) uint64 { return n.alive[storeID] }

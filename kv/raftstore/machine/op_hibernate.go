@@ -36,9 +36,9 @@ import (
 //
 //   - The leader fails. Its store becomes silent, which the StoreMachine detects for all regions at once
 //     (liveness.go). Every region led from that store wakes, and so does every leader with a peer there. The
-//     ticks that passed during hibernation count (raft's AdvanceClock). So a new leader is elected within an
-//     election timeout of the silence, and not all regions campaign at once (campaign_order.go). The
-//     other followers seldom ignore the campaign, because their stores detect the same silence.
+//     ticks that passed during hibernation count (raft's AdvanceClock), also for a follower that something
+//     else has woken since its leader's last message. So the first voter campaigns at once
+//     (campaign_order.go), and the others vote as soon as their stores detect the same silence.
 //   - The store restarts so fast that it is never silent. Its messages contain its boot ID, and a new boot ID
 //     has the same effect as a silence.
 //   - The store itself was paused. The other stores considered it dead and may have elected new leaders, and
@@ -81,6 +81,9 @@ type hibernation struct {
 	// intervals since then.
 	since        uint64
 	sleptReports int
+	// slept is the length of the last hibernation in ticks, until the peer hears from a leader or counts these
+	// ticks towards its election timeout.
+	slept uint64
 	// busyAt is the peer's own tick at which it last had work.
 	busyAt uint64
 	// askPeers: a heartbeat round has just begun, and the requests may follow it. requestRound is the round
@@ -341,13 +344,11 @@ func (hb *hibernator) handleStoreSilent(mail storeSilent) {
 // store or unknown.
 func (hb *hibernator) wakeNeighboursOf(storeID uint64) {
 	for _, p := range hb.peers.all() {
-		if !p.hibernation.asleep {
-			continue
-		}
-		lead := p.leader()
+		asleep, lead := p.hibernation.asleep, p.leader()
 		switch {
+		case !asleep && (p.hibernation.slept == 0 || lead == nil):
 		case p.isLeader():
-			if region.FindPeerOn(p.region, storeID) != nil {
+			if asleep && region.FindPeerOn(p.region, storeID) != nil {
 				hb.peers.markDirty(p)
 			}
 		case lead == nil || lead.StoreId == storeID:
@@ -357,16 +358,18 @@ func (hb *hibernator) wakeNeighboursOf(storeID uint64) {
 }
 
 // wakeWithoutLeader wakes a follower whose leader has probably failed. The ticks of its hibernation count
-// towards its election timeout.
+// towards its election timeout. That also holds if a read or a campaign has already woken it: otherwise it
+// would ignore all campaigns for another election timeout.
 func (hb *hibernator) wakeWithoutLeader(p *peer) {
-	hb.stores.orderCampaign(p)
-	p.node.AdvanceClock(hb.ticks - p.hibernation.since)
 	hb.peers.markDirty(p)
+	hb.stores.orderCampaign(p)
+	p.node.AdvanceClock(p.hibernation.slept)
+	p.hibernation.slept = 0
 }
 
 // confirmsLossOfLeader reports whether a message is a pre-vote while the leader's store is unreachable. The
 // sender has probably detected that store's silence first. After an ordinary wake-up, the follower would
-// ignore all campaigns for a whole election timeout.
+// ignore the campaign until its own store detects the silence.
 func (hb *hibernator) confirmsLossOfLeader(p *peer, msg *eraftpb.Message) bool {
 	return msg.GetMsgType() == eraftpb.MessageType_MsgRequestPreVote && hb.stores.isUnreachable(p.leader().GetStoreId())
 }

@@ -62,7 +62,9 @@ func (p *peer) noteLeader(msg *raft_serverpb.RaftMessage) {
 	p.contact.confVer = max(p.contact.confVer, msg.RegionEpoch.GetConfVer())
 }
 
-func (p *peer) noteLeaderSeen() { p.contact.leaderSeenAt, p.contact.maybeStale = p.ticks, false }
+func (p *peer) noteLeaderSeen() {
+	p.contact.leaderSeenAt, p.contact.maybeStale, p.hibernation.slept = p.ticks, false, 0
+}
 
 // confVer returns the conf_ver of the last change of members that is known to include this peer. If the peer
 // has applied its removal, it is the conf_ver of the removal.

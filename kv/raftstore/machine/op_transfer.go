@@ -16,8 +16,8 @@ import (
 //          apply it before it may campaign (R2). There is one transfer at a time.
 // propose  Raft's TransferLeader. Until it ends there is no lease, and proposals are rejected with the
 //          transferee as the leader to ask.
-// after    The transferee wins, or raft cancels the transfer: after an election timeout, or when a change
-//          removes the transferee's vote.
+// after    The transferee wins, or raft cancels the transfer: after an election timeout, when a change
+//          removes the transferee's vote, or when the transferee's store becomes silent.
 
 // maxTransferLag is the maximum number of entries that the transferee may lack: the region accepts no writes
 // while they are sent.
@@ -78,6 +78,17 @@ func (ho *handover) handOver(p *peer, may func(*metapb.Peer) bool) {
 	}
 }
 
+// cancelTransfersTo ends the transfers to a store that has become silent. They have begun just after its
+// failure, and their regions would otherwise reject writes long after all others have elected new leaders.
+func (ho *handover) cancelTransfersTo(storeID uint64) {
+	for _, p := range ho.peers.all() {
+		if q := region.FindPeer(p.region, p.node.Raft.LeadTransferee()); q != nil && q.StoreId == storeID && !p.ending {
+			p.node.TransferLeader(p.id)
+			ho.peers.markDirty(p)
+		}
+	}
+}
+
 func (ho *handover) checkTransferee(p *peer, id uint64) error {
 	q := region.FindPeer(p.region, id)
 	pr, known := p.node.GetProgress()[id]
@@ -90,7 +101,9 @@ func (ho *handover) checkTransferee(p *peer, id uint64) error {
 		return errors.Errorf("region %d: peer %d is a %s and cannot lead", p.regionID, id, roleName(q.Role))
 	case under != raft.None && under != id:
 		return errors.Errorf("region %d is already transferring its leadership to peer %d", p.regionID, under)
-	case !p.answers(ho.round, q): // in a region with few writes, the log of a peer that is down looks complete
+	case !p.answers(ho.round, q) || ho.stores.isSilent(q.StoreId):
+		// In a region with few writes, the log of a peer that is down looks complete. After a hibernation,
+		// its last answer looks recent too.
 		return errors.Errorf("region %d: peer %d has not answered for an election timeout and cannot lead", p.regionID, id)
 	case p.node.Raft.PendingConfIndex > p.applied.Index:
 		return &region.ChangingError{RegionID: p.regionID, Change: "change of peers", Index: p.node.Raft.PendingConfIndex}

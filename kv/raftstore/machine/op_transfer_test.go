@@ -78,3 +78,23 @@ func TestTransferEndsInTime(t *testing.T) {
 	require.True(t, done)
 	require.True(t, g.has("a"))
 }
+
+func TestASilentStoreEndsItsTransfersAndGetsNoMore(t *testing.T) {
+	g := newRig(t, threeRegion())
+	g.lead()
+	p := g.raft.peers.find(1)
+	p.node.Raft.Prs[12].Committed = p.applied.Index
+	transfer := func() (err error) {
+		to := TransferLeader{To: &metapb.Peer{Id: 12, StoreId: 2}}
+		g.run(Admin{&AdminRequest{RegionID: 1, Op: to, Done: func(e error) { err = e }}})
+		return err
+	}
+	require.NoError(t, transfer())
+	g.run(storeSilent{3})
+	require.EqualValues(t, 12, p.node.Raft.LeadTransferee())
+	g.run(storeSilent{2})
+	require.Equal(t, raft.None, p.node.Raft.LeadTransferee())
+	require.ErrorContains(t, transfer(), "has not answered")
+	g.run(storeAlive{2, 7})
+	require.NoError(t, transfer())
+}

@@ -31,7 +31,9 @@ type parts struct {
 
 // assemble creates the parts, and gives each of them those that it needs.
 func (a *parts) assemble(r *round) {
-	a.stores = &neighbours{round: r, unreachableAt: map[uint64]uint64{}, alive: map[uint64]uint64{}}
+	a.stores = &neighbours{
+		round: r, unreachableAt: map[uint64]uint64{}, alive: map[uint64]uint64{}, silent: map[uint64]bool{},
+	}
 	a.stall = &stallWatch{round: r}
 	a.peers = &roster{round: r, stall: a.stall, byRegion: map[uint64]*peer{}}
 	a.disks = diskbudget.New(r.cfg.StoreID)

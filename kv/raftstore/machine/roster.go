@@ -68,7 +68,7 @@ func (ro *roster) wake(p *peer) {
 	if !s.asleep {
 		return
 	}
-	s.asleep, s.busyAt = false, p.ticks
+	s.asleep, s.busyAt, s.slept = false, p.ticks, ro.ticks-s.since
 	if !s.listed {
 		s.listed = true
 		ro.awake = append(ro.awake, p)
