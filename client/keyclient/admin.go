@@ -105,7 +105,7 @@ func (c *Client) Advance(ctx context.Context, s *gc.Sweep) error {
 		if err != nil {
 			return err
 		}
-		calls := []Call{{Request: s.Next().In(o.target(r)).(Request)}}
+		calls := []Call{o.newCall(r, s.Next().In(o.target(r)).(Request))}
 		c.env.Exchange(ctx, calls)
 		answered, err := o.check(r, &calls[0])
 		if answered {

@@ -7,6 +7,7 @@
 //
 //	regions.go    the routes to regions, which region_cache.go keeps
 //	operation.go  retries after errors of regions and stores
+//	inquiry.go    the questions to other replicas while a store is silent
 //	read.go       gets of a snapshot
 //	scan.go       its scans
 //	prefetch.go   the pages that a long scan requests in advance
@@ -52,7 +53,8 @@ type Env interface {
 	Locate(ctx context.Context, stored []byte) (r *metapb.Region, leader *metapb.Peer, err error)
 	// LocateRange makes one attempt to look up the first regions of a range of stored keys. It may omit any.
 	LocateRange(ctx context.Context, stored keyrange.Range, limit int) []Located
-	// Exchange sends each call once, and waits for the answers or their timeouts.
+	// Exchange sends each call once, and waits for the answers or their timeouts. While a store is silent, it
+	// may send the Inquiries of a call, and give the call up if FollowLeader is true for one of them.
 	Exchange(ctx context.Context, calls []Call)
 	// Pause waits for a random time from half of d to d. It reports whether ctx is still alive.
 	Pause(ctx context.Context, d time.Duration) bool
@@ -94,6 +96,10 @@ type Call struct {
 	// Err is the reason why there is no response. Unsent is set if the store cannot have received the request.
 	Err    error
 	Unsent bool
+
+	// client and route are those of the call's inquiries. Without them, it has none.
+	client *Client
+	route  *route
 }
 
 // Config selects the keys of a client.

@@ -43,6 +43,8 @@ type operation struct {
 	// redirected is set if the last failure was only a redirect to the leader. If the leader then does not
 	// answer, that replaces why, because it explains more.
 	redirected bool
+	// backOff is set if a failure since the last retry had another reason than a missing leader.
+	backOff bool
 }
 
 func (c *Client) begin(ctx context.Context) operation { return operation{Client: c, ctx: ctx} }
@@ -55,19 +57,25 @@ const (
 	// follow at once: most of them go to a leader or a region that the previous answer has named.
 	firstPause, longestPause = 2 * time.Millisecond, 250 * time.Millisecond
 	freeRetries              = 2
+	// While a region only lacks a leader, the pauses of the first electionRetries attempts are at most
+	// electionPause. These attempts outlast an election, after which a request may need three more to find the
+	// winner. With the longest pauses, that alone would take half as long as the election.
+	electionRetries, electionPause = 96, 32 * time.Millisecond
 	// fullRetries is the number of attempts at full disks. If only a minority of a region's stores is full,
 	// another store takes over as its leader, and handoverRetries allow several seconds for that.
 	fullRetries, handoverRetries = 6, 40
 )
 
 // pause waits before the n-th retry. It returns an error if no time remains.
-func (o *operation) pause(n int) error {
+func (o *operation) pause(n int) error { return o.pauseAtMost(n, longestPause) }
+
+func (o *operation) pauseAtMost(n int, longest time.Duration) error {
 	alive := o.ctx.Err() == nil
 	if alive && n > 0 {
 		if o.paused != nil {
 			o.paused.Store(true)
 		}
-		alive = o.env.Pause(o.ctx, min(firstPause<<min(n-1, 16), longestPause))
+		alive = o.env.Pause(o.ctx, min(firstPause<<min(n-1, 16), longest))
 	}
 	if alive {
 		return nil
@@ -77,9 +85,16 @@ func (o *operation) pause(n int) error {
 
 // retry waits after a round in which a request has failed.
 func (o *operation) retry() error {
-	o.failures++
-	return o.pause(o.failures - freeRetries)
+	longest := longestPause
+	if o.awaitsElection() {
+		longest = electionPause
+	}
+	o.failures, o.backOff = o.failures+1, false
+	return o.pauseAtMost(o.failures-freeRetries, longest)
 }
+
+// awaitsElection reports whether the next pause is a short one.
+func (o *operation) awaitsElection() bool { return !o.backOff && o.failures < electionRetries }
 
 // succeeded ends a series of failures. A later timeout must not name their reason: a request that hangs at
 // the leader would be reported as "not leader". The lock for which the operation waits remains a reason.
@@ -114,6 +129,7 @@ func (o *operation) route(locate func() (*route, error)) (*route, error) {
 		if o.ctx.Err() == nil || o.why == nil {
 			o.why = errors.New(err.Error())
 		}
+		o.backOff = true
 		if err := o.retry(); err != nil {
 			return nil, err
 		}
@@ -149,7 +165,7 @@ func (o *operation) send(locate func() (*route, error), build func(*route, *kvrp
 		if err != nil {
 			return nil, err
 		}
-		calls[0] = Call{Request: build(r, o.target(r))}
+		calls[0] = o.newCall(r, build(r, o.target(r)))
 		if calls[0].Request == nil {
 			return nil, errManyRegions
 		}
@@ -187,6 +203,7 @@ func (o *operation) check(r *route, call *Call) (answered bool, err error) {
 			return true, nil
 		}
 		lost = refusal.StaleCommand != nil // the only refusal that does not claim that nothing has happened
+		o.backOff = o.backOff || refusal.NotLeader == nil
 		err = o.refused(r, peer.StoreId, refusal, call.Code)
 	} else {
 		if o.ctx.Err() == nil || o.why == nil || o.redirected {
@@ -218,9 +235,15 @@ func (o *operation) tryNextPeer(r *route, store uint64) {
 
 // doubtAfterRound marks a route as doubted once every peer could have been tried, so that the scheduler is
 // asked again. It does not do so after each failure: the scheduler's answer may be outdated, and would always
-// replace the leader that a store has just named.
+// replace the leader that a store has just named. Between short pauses, only every eighth round asks the
+// scheduler, which all waiting callers would otherwise flood.
 func (o *operation) doubtAfterRound(r *route) {
-	if n := len(r.contexts); o.failures%(n+1) == n {
+	n := len(r.contexts)
+	attempts := n + 1
+	if o.awaitsElection() {
+		attempts *= 8
+	}
+	if o.failures%attempts == n {
 		r.doubted.Store(true)
 	}
 }
@@ -356,7 +379,7 @@ func (o *operation) sendAll(todo []span, build func([]span, *kvrpcpb.Context) Re
 		}
 		calls := make([]Call, len(batches))
 		for i, b := range batches {
-			calls[i].Request = build(b.spans, o.target(b.route))
+			calls[i] = o.newCall(b.route, build(b.spans, o.target(b.route)))
 		}
 		o.env.Exchange(o.ctx, calls)
 		o.written = o.written || o.rawBatch && slices.ContainsFunc(calls, mayHaveWritten)

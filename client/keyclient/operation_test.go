@@ -173,6 +173,7 @@ func TestWhatLengthensThePausesOfACallOverManyRegions(t *testing.T) {
 		return env.paused
 	}
 	require.Zero(t, pausesOfARead(&deadStore{}), "each round meets the dead store, but each request finds its leader")
-	require.Greater(t, pausesOfARead(&deadStore{electing: 8}), 2*longestPause)
+	require.InDelta(t, 40*electionPause, pausesOfARead(&deadStore{electing: 20}), float64(20*electionPause))
+	require.Greater(t, pausesOfARead(&deadStore{electing: electionRetries}), 40*longestPause, "an outage")
 	require.Greater(t, pausesOfARead(&deadStore{throttles: true}), 2*longestPause)
 }

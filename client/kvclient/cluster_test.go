@@ -21,6 +21,7 @@ import (
 	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/shoaltest"
 	"github.com/shoal-kv/shoal/test/testkit/connect"
+	"github.com/shoal-kv/shoal/test/testkit/settle"
 )
 
 // kind returns the name of a request's type.
@@ -154,5 +155,46 @@ func TestAScanTakesSmallerStepsIfAStoreRefusesOne(t *testing.T) {
 			require.Equal(t, full, err)
 			require.Equal(t, 1, admitted, "a scan without memory ends after its first step")
 		})
+	}
+}
+
+// inquiring sends the inquiries of each call that a leader has answered, and counts their answers.
+type inquiring struct {
+	keyclient.Env
+	t       *testing.T
+	leaders map[uint64]int
+}
+
+func (e *inquiring) Exchange(ctx context.Context, calls []keyclient.Call) {
+	e.Env.Exchange(ctx, calls)
+	if calls[0].Response == nil || calls[0].Response.GetRegionError() != nil {
+		return
+	}
+	inquiries := calls[0].Inquiries()
+	e.Env.Exchange(ctx, inquiries)
+	for _, inquiry := range inquiries {
+		require.NoError(e.t, inquiry.Err)
+		e.leaders[inquiry.Response.GetRegionError().GetNotLeader().GetLeader().GetStoreId()]++
+	}
+}
+
+// An inquiry has no epoch. If followers checked that first, calls would wait for a store that hangs.
+func TestFollowersAnswerInquiriesWithTheirLeader(t *testing.T) {
+	for _, raw := range []bool{false, true} {
+		c := shoaltest.Start(t)
+		settle.At(c.PD()).Wait(t, 3)
+		client, _ := open(t, c, raw)
+		e := &inquiring{t: t, leaders: map[uint64]int{}}
+		client.Intercept(func(stores keyclient.Env) keyclient.Env {
+			e.Env = stores
+			return e
+		})
+		for range 100 { // a follower knows no leader during an election
+			read(t, client, "k")
+			if delete(e.leaders, 0); len(e.leaders) > 0 {
+				break
+			}
+		}
+		require.NotEmpty(t, e.leaders, "raw: %t", raw)
 	}
 }

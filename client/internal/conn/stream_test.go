@@ -16,8 +16,8 @@ func waiting(t *testing.T, previous *stream) (*stream, *waiter) {
 	return st, w
 }
 
-// ticksUntilSilent advances a stream until it reports a silent store, for at most a hundred ticks.
-func ticksUntilSilent(st *stream) (n int) {
+// ticksUntilFailure advances a stream until it must fail, for at most a hundred ticks.
+func ticksUntilFailure(st *stream) (n int) {
 	for n < 100 && !st.advance() {
 		n++
 	}
@@ -28,25 +28,25 @@ func TestASilentStoreIsNoticedAfterItsCallerHasLeft(t *testing.T) {
 	st, w := waiting(t, nil)
 	require.False(t, st.advance())
 	st.abandon(w, context.Canceled)
-	require.Equal(t, minSilence-1, ticksUntilSilent(st))
+	require.Equal(t, maxSilence-1, ticksUntilFailure(st))
 
 	st.fail(errSilent)
 	require.ErrorIs(t, st.enqueue(&kvrpcpb.GetRequest{}, w), errSilent)
 	next, _ := waiting(t, st)
 	require.Equal(t, errSilent, next.suspicion)
-	require.Equal(t, 2*minSilence, ticksUntilSilent(next), "the link may be slow")
+	require.Equal(t, maxSilence, ticksUntilFailure(next), "a store that hangs again gets no more time")
 }
 
 func TestAStoreThatAnswersPingsLosesOnlyItsSlowRequests(t *testing.T) {
 	st, w := waiting(t, nil)
-	for range callTicks + minSilence + 2 {
+	for range callTicks + 2 {
 		require.NoError(t, w.err)
 		require.False(t, st.advance())
 		st.deliver(answerTo(st.lastID))
 	}
 	require.Equal(t, errTimeout, w.err)
 	require.Zero(t, st.queued)
-	require.Equal(t, 100, ticksUntilSilent(st), "an idle stream is not silent")
+	require.Equal(t, 100, ticksUntilFailure(st), "an idle stream is not silent")
 }
 
 func answerTo(id uint64) *incoming { return &incoming{ids: []uint64{id}, answers: make([]answer, 1)} }
@@ -63,6 +63,6 @@ func TestNoTimeoutEndsASlowTransfer(t *testing.T) {
 		}
 		require.NoError(t, w.err, name)
 		st.received.Add(17) // a ping of gRPC
-		require.LessOrEqual(t, ticksUntilSilent(st), minSilence, name)
+		require.LessOrEqual(t, ticksUntilFailure(st), maxSilence, name)
 	}
 }
