@@ -9,8 +9,11 @@
 #   cold           three of these loads beside PostgreSQL, on data of ten times the cache, with 1 ms added to each read
 #                  of the disk; needs strace; ten minutes
 #   regions        writes and transactions in many regions, with raft's work for each; FLAGS="--baseline FILE"
-#   guards         this build beside an earlier one where larger batches could harm: a lone client, the p99, twelve
-#                  stores, and a killed store; FLAGS=FILE names that build; 20 minutes
+#   guards         this build beside an earlier one where larger batches could harm: a lone client, the p99, and twelve
+#                  stores; FLAGS=FILE names that build; 15 minutes
+#   failover       the longest wait of any call of package shoal when a process fails; 20 minutes; the environment may set
+#                  FAULTS="store-killed store-hangs scheduler-killed scheduler-hangs", TRIALS=10, REGIONS="6 1100", and
+#                  SHOAL_BIN, which names other servers for this tree's client
 #   aged           scans of keys with 50 versions, and what they cost the writers of those keys; FLAGS="--baseline FILE"
 #   network        the round trips in a row of each operation, and the rate of a snapshot for a distant store
 #   capped         stores with a CPU quota: what more stores add, the balance of load, and the p99 during a repair;
@@ -51,6 +54,11 @@ guards | network | scale | http | leases | shop) "tools/bench/$name.sh" "$@" ;;
 cold)
 	[ $# -gt 0 ] || set -- shoal postgresql
 	CUSTOMERS=600000 CACHE=8 DELAY=1000 LOADS='^(get/64|get-20/16|transfer/64)$' tools/bench/shop.sh "$@"
+	;;
+failover)
+	[ -n "${SHOAL_BIN:-}" ] || make -s build
+	SHOAL_BIN=$(realpath -e "${SHOAL_BIN:-bin/shoal}") SHOAL_TEST_SIZE=full \
+		go test -vet=off -tags badger,e2e -count=1 -timeout 0 -v -run TestFailoverOfPackageShoal "$@" ./test/e2e/failover
 	;;
 capped)
 	go build -o bin/zipfgets ./tools/bench/zipfgets
