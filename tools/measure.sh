@@ -6,6 +6,8 @@
 #   postgresql     its transactions beside PostgreSQL, also with client-go's options; it rewrites nothing
 #   shop           an application's twelve loads beside PostgreSQL and MongoDB, or beside another build; 20 minutes;
 #                  FLAGS=--help explains it
+#   shares         how many cores a store can use: the shares of its busiest goroutine and lock; three minutes;
+#                  FLAGS=--help explains it
 #   regions        writes and transactions in many regions, with raft's work for each; FLAGS="--baseline FILE"
 #   guards         this build beside an earlier one where larger batches could harm: a lone client, the p99, twelve
 #                  stores, and a killed store; FLAGS=FILE names that build; 20 minutes
@@ -34,7 +36,7 @@ compare() { bin/shoal bench compare --turns 5 --rounds 1 --duration 10s --warmup
 
 case $name in
 benchmarks | postgresql | regions | guards | aged | network | growth | encryption | large | aging | scale | client | http | \
-	leases | capped | shop)
+	leases | capped | shop | shares)
 	make -s build
 	;;
 esac
@@ -45,7 +47,7 @@ postgresql)
 	;;
 regions) tools/bench/benchmarks.sh --only 'large-bank.*|txn-200|raw-500|raw-3000' --results bin/regions.jsonl "$@" ;;
 aged) tools/bench/benchmarks.sh --only 'aged-.*' --results bin/aged.jsonl "$@" ;;
-guards | network | scale | http | leases | shop) "tools/bench/$name.sh" "$@" ;;
+guards | network | scale | http | leases | shop | shares) "tools/bench/$name.sh" "$@" ;;
 capped)
 	go build -o bin/zipfgets ./tools/bench/zipfgets
 	tools/bench/capped.sh "$@"
