@@ -13,7 +13,7 @@ import (
 )
 
 // A received snapshot must get into Config.Snapshots, which may take minutes. The obvious moment is its
-// installation, but one apply worker serves all groups. So the host stores the snapshot before the raftstore
+// installation, but all groups would have to wait then. So the host stores the snapshot before the raftstore
 // receives its message, and keeps that copy for as long as the raftstore keeps the received file.
 
 // received are the snapshots that the host stores, or has stored.

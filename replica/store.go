@@ -117,7 +117,7 @@ func machineConfig(cfg *config.Config, number uint64) raftmachine.Config {
 
 // raftWorkers returns the number of goroutines among which the groups are divided. One suffices for two
 // processors, because the other goroutines have as much to do.
-func raftWorkers() int { return min(max(1, runtime.GOMAXPROCS(0)/2), 4) }
+func raftWorkers() int { return min(raftstore.WorkersFor(runtime.GOMAXPROCS(0)), 4) }
 
 // storeSettings are the settings that can change while the store runs.
 func storeSettings(c *Config, number uint64) raftstore.Settings {

@@ -9,7 +9,7 @@ var diskBugs = []bug{
 	},
 	{
 		name: "needed-entries-wait-for-room", pitfall: "full disks", file: "kv/raftstore/machine/diskbudget/diskbudget.go",
-		old:    `if !needed || size > b.reserve {`,
+		old:    `if !needed || size > reserve {`,
 		broken: `if size > 0 {`,
 	},
 	{

@@ -4,6 +4,7 @@ import (
 	"context"
 	"path/filepath"
 	"sync"
+	"time"
 
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
@@ -33,6 +34,7 @@ type engines struct {
 	cfg    *config.Config // of the start
 	logger *zap.Logger
 	space  *diskSpace
+	cores  int
 
 	// The options of the node set these.
 	openers     map[string]Opener
@@ -61,6 +63,7 @@ type namedEngine struct {
 // instantiate Pebble's generic types again in each package that uses a Node.
 type pebbleEngine interface {
 	Compact(context.Context) error
+	CompactionTime() time.Duration
 	Flush() error
 	Metrics() pebbledb.Metrics
 	ResizeCache(bytes int64)
@@ -124,7 +127,7 @@ func (e *engines) openPebble(name string, cacheBytes int64, memTable config.Size
 	}
 	opts := pebbledb.Options{
 		Dir: dir, BlockCacheBytes: cacheBytes, Logger: e.logger.Named(name), OnFatal: e.fault.report,
-		MemTableBytes: int(memTable), MaxMemTables: config.MaxMemTables,
+		MemTableBytes: int(memTable), MaxMemTables: config.MaxMemTables, Cores: e.cores,
 		OnRest: e.onRest, MakeRoom: e.space.reserve.MakeRoom,
 		MayCompact:   func() bool { return e.space.reserve.MayCompact(e.space.flushes.Load()) },
 		MayReclaim:   func() bool { return e.space.reserve.MayReclaim(e.space.flushes.Load()) },

@@ -129,7 +129,7 @@ func newNode(cfg *config.Config, logger *zap.Logger, opts []Option) (*Node, erro
 	e := &n.engines
 	e.cfg, e.logger, e.damage, n.identity.logger = n.cfg, logger, make(damageReports, maxDamaged), logger
 	n.space = newDiskSpace(e, func() uint64 { return uint64(n.config().Raftstore.Capacity) })
-	e.space = n.space
+	e.space, e.cores = n.space, n.cores
 	return n, nil
 }
 
@@ -235,8 +235,9 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 	n.feeds = cdc.NewFeeds(n.feedLimits(), n.copyTime, n.logger)
 	storeMetrics := raftstore.NewMetrics(reg)
 	n.store, err = raftstore.Open(raftstore.Options{
-		Machine: raftstore.MachineConfig(n.cfg, id, uint64(time.Now().UnixNano())), RaftWorkers: 1, LogRefusals: true,
-		Limits: n.limits(), SnapshotAge: n.cfg.Raftstore.SnapGCTimeout.Duration,
+		Machine: raftstore.MachineConfig(n.cfg, id, uint64(time.Now().UnixNano())), LogRefusals: true,
+		RaftWorkers: raftstore.WorkersFor(n.cores),
+		Limits:      n.limits(), SnapshotAge: n.cfg.Raftstore.SnapGCTimeout.Duration,
 		Tick: n.cfg.Raftstore.BaseTickInterval.Duration, StoreHeartbeatInterval: n.cfg.Raftstore.StoreHeartbeatEvery(),
 		Stats: n.stats, Flow: n.flow, Disk: disk, Scheduler: reporting{cp, n}, Clock: raftstore.Boottime,
 		Logger:    n.logger,

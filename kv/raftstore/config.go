@@ -7,6 +7,10 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 )
 
+// WorkersFor returns the number of raft workers for a store's cores. Raft and applying take less than half of
+// a store's CPU time, and each further worker makes the batches smaller.
+func WorkersFor(cores int) int { return max(1, cores/2) }
+
 // quietTimeouts is the number of election timeouts without work after which a region hibernates.
 const quietTimeouts = 5
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/raftstore/diskspace"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/diskbudget"
 )
 
 // Full reports whether the store's disk has no room for more data.
@@ -21,7 +22,10 @@ func (s *Store) SetDisk(u disk_usage.DiskUsage, b diskspace.Budget) {
 	limited := b.Following() < diskspace.Plenty
 	if was := s.limited.Swap(limited); full || changed || limited || was { // otherwise no worker needs to wake
 		workers := uint64(s.opts.RaftWorkers)
-		s.all(machine.DiskUsage{Usage: u, Spare: b.Entries() / workers, Limited: limited, Room: b.Following() / workers})
+		s.all(machine.DiskUsage{
+			Usage: u, Spare: b.Entries() / workers, Limited: limited, Room: b.Following() / workers,
+			Pool: new(diskbudget.Pool),
+		})
 	}
 	if !changed {
 		return

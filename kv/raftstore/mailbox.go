@@ -1,6 +1,9 @@
 package raftstore
 
-import "sync"
+import (
+	"slices"
+	"sync"
+)
 
 // mailbox is a queue with one reader, which takes all items at once. Writes never block. Mail that may be
 // dropped or rejected uses tryPut. Completions use put, and the operations in progress limit their number.
@@ -103,6 +106,16 @@ func (b *mailbox[T]) take(space []T) []T {
 	items := b.items
 	b.items = space[:0]
 	return items
+}
+
+// takeFirst moves the oldest item, if there is one, to the end of a list.
+func (b *mailbox[T]) takeFirst(list []T) []T {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	n := min(1, len(b.items))
+	list = append(list, b.items[:n]...)
+	b.items = slices.Delete(b.items, 0, n)
+	return list
 }
 
 // waiting reports whether there is an item to take.

@@ -4,8 +4,8 @@ package raftstore
 func (s *Store) Pending() map[string]int {
 	return map[string]int{
 		"log-writer": s.logQueue.length(), "apply": s.applyQueue.length(), "quick-tasks": s.quick.length(),
-		"snapshots": s.snapshots.length(), "hashes": s.background.length(), "scans": s.scans.length(),
-		"scheduler-reports": s.reports.length(),
+		"snapshots": s.snapshots.length(), "hashes": s.background.length() + s.counts.length(),
+		"scans": s.scans.length(), "scheduler-reports": s.reports.length(),
 	}
 }
 

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/pingcap/kvproto/pkg/eraftpb"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/pairlease"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 	"github.com/shoal-kv/shoal/proto/region"
 )
@@ -31,15 +33,46 @@ func TestUnknownMessagesAreIgnored(t *testing.T) {
 	require.Empty(t, r.store.take(nil))
 }
 
-// A bundle may concern the regions of every worker, and keeps its place among their messages.
-func TestEveryWorkerReceivesABundle(t *testing.T) {
-	r := newRouter(1, 2, Limits{MailboxMessages: 8, LogQueueBytes: 1})
-	bundle := new(raft_serverpb.RaftMessage)
-	storemsg.Bundle{}.Put(bundle)
+// A split takes an ID for each new region and for each of its peers.
+func TestTheRegionsOfASplitUseAllWorkers(t *testing.T) {
+	for workers := 1; workers <= 32; workers++ {
+		r := newRouter(1, workers, Limits{})
+		for _, replicas := range []int{1, 3, 5} {
+			counts := make([]int, workers)
+			for i := range 8 * workers {
+				counts[r.worker(uint64(1000+i*(replicas+1)))]++
+			}
+			require.LessOrEqual(t, slices.Max(counts), 12, "%d replicas: %v", replicas, counts)
+		}
+	}
+}
+
+// Each worker receives only its part of a bundle, at the bundle's place among its messages.
+func TestABundleIsDividedAmongTheWorkers(t *testing.T) {
+	r := newRouter(1, 4, Limits{MailboxMessages: 8, LogQueueBytes: 1})
+	deliver := func(b storemsg.Bundle, after ...*raft_serverpb.RaftMessage) {
+		msg := new(raft_serverpb.RaftMessage)
+		b.Put(msg)
+		r.Deliver(append([]*raft_serverpb.RaftMessage{msg}, after...))
+	}
+	request, heartbeats := storemsg.LeaseRequest{Session: 7}, []storemsg.Heartbeat{{RegionID: 1}}
 	beat := &raft_serverpb.RaftMessage{RegionId: 1, Message: &eraftpb.Message{MsgType: eraftpb.MessageType_MsgHeartbeat}}
-	r.Deliver([]*raft_serverpb.RaftMessage{bundle, beat})
-	require.Equal(t, []machine.Mail{machine.Step{Msg: bundle}, machine.Step{Msg: beat}}, r.owner(1).take(nil))
-	require.Equal(t, []machine.Mail{machine.Step{Msg: bundle}}, r.raft[1-r.worker(1)].take(nil))
+	deliver(storemsg.Bundle{Heartbeats: heartbeats, Request: request, Worker: 9}, beat)
+	for worker, box := range r.raft {
+		part := &machine.BundlePart{Bundle: storemsg.Bundle{Request: request, Worker: 9}}
+		want := []machine.Mail{part}
+		if worker == r.worker(1) {
+			part.Heartbeats, want = heartbeats, append(want, machine.Step{Msg: beat})
+		}
+		require.Equal(t, want, box.take(nil))
+	}
+
+	const requester = 2
+	request = pairlease.NewRequester(pairlease.Config{Worker: requester}).Request(2, true, 1, 1)
+	deliver(storemsg.Bundle{Grant: storemsg.LeaseGrant{LeaseRequest: request}})
+	for worker, box := range r.raft {
+		require.Equal(t, worker == requester, box.waiting())
+	}
 }
 
 // A write that is larger than the limit for waiting writes is accepted when no other write waits: otherwise

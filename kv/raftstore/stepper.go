@@ -50,13 +50,15 @@ func NewStepper(s *Store) *Stepper {
 	add(StoreWorker, p.store)
 	p.pulses[len(p.workers)] = s.writing
 	add(LogWriter, &logWriter{s: s})
-	p.pulses[len(p.workers)] = s.applying
-	add(ApplyWorker, &applyWorker{s: s})
+	for i, at := range s.applying {
+		p.pulses[len(p.workers)] = at
+		add(ApplyWorker, s.newApplyWorker(i))
+	}
 	add(QuickJobs, &jobWorker{s: s, queue: s.quick})
 	add(SnapshotJobs, &jobWorker{s: s, queue: s.snapshots})
 	add(ScanTasks, &jobWorker{s: s, queue: s.scans})
 	add(Reporter, &reporter{s: s})
-	add(HashTasks, &jobWorker{s: s, queue: s.background})
+	add(HashTasks, &jobWorker{s: s, queue: s.background, counts: s.counts})
 	return p
 }
 

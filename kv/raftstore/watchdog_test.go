@@ -14,6 +14,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // TestAWorkerThatHangsIsNamed blocks the log writer in the middle of a batch, on a clock that the test
@@ -52,4 +53,19 @@ func TestAWorkerThatHangsIsNamed(t *testing.T) {
 	require.ErrorContains(t, s.Stuck(10*time.Second), "the log writer has been at one piece of work for 11s")
 	letGo()
 	require.Eventually(t, func() bool { return s.Stuck(10*time.Second) == nil }, time.Minute, time.Millisecond)
+}
+
+// A worker that hangs stalls the store, although the other workers continue.
+func TestTheSlowestApplyWorkerCounts(t *testing.T) {
+	s := &Store{writing: new(watchdog)}
+	for range 3 {
+		s.applying = append(s.applying, s.newWatchdog(registration.ApplyWorker))
+	}
+	require.Zero(t, s.tick().Applying)
+	s.applying[1].begin(5)
+	s.applying[2].begin(7)
+	require.EqualValues(t, 5, s.tick().Applying)
+	s.applying[1].count(9)
+	require.EqualValues(t, 7, s.tick().Applying)
+	require.Equal(t, []time.Duration{0, 4, 0}, s.BusyTimes()[registration.ApplyWorker])
 }

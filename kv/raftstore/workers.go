@@ -14,7 +14,6 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
-	"github.com/shoal-kv/shoal/proto/region"
 )
 
 // sinks connects a round's effects with the goroutines that perform them.
@@ -41,10 +40,10 @@ func (s *Store) enqueueWrites(tasks []machine.LogWrite) {
 	s.logQueue.put(tasks...)
 }
 
-// enqueueApply passes work to the apply worker. If the data engine has failed, it answers the callers that
+// enqueueApply passes work to the apply workers. If the data engine has failed, it answers the callers that
 // wait for this work at once.
 func (s *Store) enqueueApply(tasks []apply.Work) {
-	if !s.applyQueue.put(tasks...) {
+	if !s.applyQueue.put(tasks) {
 		abandonTasks(tasks)
 	}
 }
@@ -65,7 +64,7 @@ func (s *Store) enqueueJob(t machine.Job) {
 	scan, isScan := t.(machine.MeasureRegion)
 	switch {
 	case isScan && scan.Background:
-		s.background.put(t)
+		s.counts.put(t)
 	case isScan:
 		s.scans.put(t)
 	case isBuild, isDrop && !drop.Received:
@@ -196,7 +195,9 @@ func (w *raftWorker) handle(tick bool) {
 	w.s.carryOut(&round, &w.out)
 	w.m.Recycle(&round)
 	w.s.logBytes.Add(-received)
-	w.s.opts.Metrics.handled(began, tick)
+	took := time.Since(began)
+	w.at.busy.Add(int64(took))
+	w.s.opts.Metrics.handled(took, tick)
 	w.s.opts.Metrics.replicated(&round)
 	if tick {
 		w.weigh()
@@ -331,90 +332,28 @@ func (w *logWriter) step() bool {
 	return true
 }
 
-// applyWorker applies one engine batch per step.
-type applyWorker struct {
-	s     *Store
-	batch engine.Batch
-	tasks []apply.Work // left by the last step
-	space []apply.Work // the queue's former array
-}
-
-func (w *applyWorker) waiting() bool { return len(w.tasks) > 0 || w.s.applyQueue.waiting() }
-
-func (w *applyWorker) step() bool {
-	s := w.s
-	if w.batch == nil {
-		w.batch = s.opts.Disk.Data.NewBatch()
-	}
-	if len(w.tasks) == 0 {
-		w.space = s.applyQueue.take(w.space)
-		w.tasks = w.space
-	}
-	begin := time.Now()
-	round, rest, err := s.opts.Disk.Apply(s.apply, w.tasks, w.batch)
-	s.opts.Metrics.applied(begin, len(round.Reply))
-	if s.opts.Watch.Apply != nil {
-		// rest may contain work that was parked before, so it can be longer than tasks.
-		s.opts.Watch.Apply(w.tasks[:max(0, len(w.tasks)-len(rest))], &round)
-	}
-	if err != nil {
-		s.fail(err) // before the callers are answered: from here on the store serves no read, which could miss their writes
-	}
-	for _, r := range round.Reply {
-		answer(r)
-	}
-	s.postAll(round.Mail)
-	if len(round.Observed) > 0 && s.opts.Observed != nil {
-		s.opts.Observed(round.Observed)
-	}
-	if round.Hash != nil && err == nil {
-		s.enqueueHash(round.Hash)
-	}
-	if w.tasks = rest; err != nil {
-		w.abandon()
-		return false
-	}
-	return true
-}
-
-func answer(r apply.Reply) { r.Done(r.Err) }
-
-// abandon answers all callers that wait for an entry, because the broken engine will never apply it.
-func (w *applyWorker) abandon() {
-	w.s.applyQueue.close()
-	abandonTasks(w.tasks)
-	abandonTasks(w.s.applyQueue.take(nil))
-	w.tasks = nil
-	w.s.apply.Abandon(answer, region.ErrUndetermined)
-}
-
-func abandonTasks(tasks []apply.Work) {
-	for i := range tasks {
-		tasks[i].Abandon(answer, region.ErrUndetermined)
-	}
-}
-
-// close answers the callers that wait for parked work, and closes the batch.
-func (w *applyWorker) close() {
-	w.s.apply.Abandon(answer, region.ErrUndetermined)
-	if w.batch != nil {
-		_ = w.batch.Close()
-	}
-}
-
 // jobWorker runs one job per step.
 type jobWorker struct {
 	s     *Store
 	queue *mailbox[machine.Job]
-	tasks []machine.Job
-	space []machine.Job
+	// counts may be nil. It has the counts of regions, of which each raft worker requests one at a time. The
+	// worker runs one of them after each pass over queue, so a hash keeps its engine snapshot open for at most
+	// one count, however many raft workers there are.
+	counts *mailbox[machine.Job]
+	tasks  []machine.Job
+	space  []machine.Job
 }
 
-func (w *jobWorker) waiting() bool { return len(w.tasks) > 0 || w.queue.waiting() }
+func (w *jobWorker) waiting() bool {
+	return len(w.tasks) > 0 || w.queue.waiting() || w.counts != nil && w.counts.waiting()
+}
 
 func (w *jobWorker) step() bool {
 	if len(w.tasks) == 0 {
 		w.space = w.queue.take(w.space)
+		if w.counts != nil {
+			w.space = w.counts.takeFirst(w.space)
+		}
 		w.tasks = w.space
 	}
 	t := w.tasks[0]

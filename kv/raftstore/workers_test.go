@@ -25,7 +25,7 @@ func TestTasksBehindAFailedBatchAreAnswered(t *testing.T) {
 	state.FailWrites(errors.New("no space left on device"))
 	s := &Store{
 		Router: newRouter(1, 1, Limits{}), fatal: make(chan error, 1),
-		applyQueue: newMailbox[apply.Work](0), apply: machine.NewApplyMachine(1, machine.StoreState{}),
+		applyQueue: newApplyQueue(1, nil), apply: machine.NewApplyMachine(1, machine.StoreState{}),
 		opts: Options{
 			Disk: &Disk{Data: state}, Logger: zap.NewNop(), Metrics: NewMetrics(prometheus.NewRegistry()),
 			Transport: TransportFunc(nil),
@@ -41,10 +41,10 @@ func TestTasksBehindAFailedBatchAreAnswered(t *testing.T) {
 		}}})
 	}
 	s.opts.Watch.Apply = func([]apply.Work, *apply.Effects) { force() }
-	s.applyQueue.put(apply.Work{RegionID: 1, ClearMarker: true})
+	s.enqueueApply([]apply.Work{{RegionID: 1, ClearMarker: true}})
 	s.publish(&machine.RegionView{Region: &metapb.Region{Id: 1}})
 	require.NotNil(t, s.View(1))
-	w := &applyWorker{s: s}
+	w := s.newApplyWorker(0)
 	require.False(t, w.step())
 	require.ErrorContains(t, <-s.fatal, "no space left on device")
 	require.Equal(t, []error{region.ErrUndetermined}, answers)
@@ -111,4 +111,25 @@ func TestRegionsShareASync(t *testing.T) {
 		machine.StateSynced{RegionID: 3, CompactTo: 7},
 	}, s.raft[0].take(nil))
 	require.Equal(t, []machine.Job{read}, w.tasks)
+}
+
+// The counts of many raft workers neither take the places of hashes, nor make them wait for more than one.
+func TestCountsDoNotCrowdOutHashes(t *testing.T) {
+	state := memdb.New()
+	s := &Store{
+		Router: newRouter(1, 1, Limits{}), hashThrottle: newThrottle(t.Context(), 0),
+		background: newMailbox[machine.Job](maxHashes), counts: newMailbox[machine.Job](0),
+		opts: Options{Disk: &Disk{Data: state}, Logger: zap.NewNop()},
+	}
+	r := &metapb.Region{Id: 1}
+	for range 2 * maxHashes {
+		s.enqueueJob(machine.MeasureRegion{RegionID: 1, Region: r, Background: true})
+	}
+	w := &jobWorker{s: s, queue: s.background, counts: s.counts}
+	require.True(t, w.step())
+	s.enqueueHash(&apply.ComputeHash{RegionID: 1, Region: r, Snapshot: state.NewSnapshot()})
+	require.True(t, w.step())
+	mail := s.raft[0].take(nil)
+	require.IsType(t, machine.HashComputed{}, mail[len(mail)-1])
+	require.True(t, w.waiting())
 }

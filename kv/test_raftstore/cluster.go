@@ -141,7 +141,7 @@ func (c *Cluster) StartServer(id uint64) {
 	cfg := raftstore.MachineConfig(c.cfg, id, c.nextSeed())
 	cfg.Bundles = false // the filters of the network select messages by region and type
 	n.store, err = raftstore.Open(raftstore.Options{
-		Machine: cfg, RaftWorkers: 1,
+		Machine: cfg, RaftWorkers: 3,
 		Limits: raftstore.NewLimits(&c.cfg.Raftstore.Queues),
 		Tick:   c.cfg.Raftstore.BaseTickInterval.Duration, StoreHeartbeatInterval: time.Minute,
 		Stats: func(*pdpb.StoreStats) {},

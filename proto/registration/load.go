@@ -21,6 +21,25 @@ type Load struct {
 	LongWaits bool `json:"long_waits,omitempty"`
 	// Throttled are the requests that rate limits have refused since the previous heartbeat.
 	Throttled Refusals `json:"throttled,omitzero"`
+	// Workers is how busy each kind of worker was in the same time as Spare.
+	Workers map[WorkerKind]Utilization `json:"workers,omitempty"`
+}
+
+// WorkerKind is a kind of work for which a store has a fixed number of goroutines.
+type WorkerKind string
+
+// The kinds of workers.
+const (
+	RaftWorker  WorkerKind = "raft worker"
+	LogWriter   WorkerKind = "log writer"
+	ApplyWorker WorkerKind = "apply worker"
+	Compactions WorkerKind = "compactions"
+)
+
+// Utilization is the percentage of the time in which the workers of one kind have worked.
+type Utilization struct {
+	Busiest uint64 `json:"busiest"`
+	Mean    uint64 `json:"mean"`
 }
 
 // Refusals is the rate of refused requests in all keyspaces, and the keyspace with most of them.

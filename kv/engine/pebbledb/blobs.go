@@ -3,6 +3,7 @@ package pebbledb
 import (
 	stderrors "errors"
 	"os"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/pingcap/errors"
@@ -57,16 +58,24 @@ func (d *DB) separation() pebble.ValueSeparationPolicy {
 	return p
 }
 
-// concurrentCompactions returns how many compactions may run without a backlog, and with one. Two can keep up
-// with the writes of two cores. Pebble rewrites a blob file only if it may start a compaction and no other is
-// due, and does not count garbage in blob files as backlog. With one compaction at a time, that garbage would
-// grow for as long as the writes last. On a full disk, a compaction that finds no space must not keep those
-// from running that free some.
+// concurrentCompactions returns how many compactions may run without a backlog, and with one. They may use
+// half of the cores, but at least two run. Pebble rewrites a blob file only if it may start a compaction and
+// no other is due, and does not count garbage in blob files as backlog. Without one more compaction, that
+// garbage would grow for as long as the writes last. On a full disk, a compaction that finds no space must
+// not keep those from running that free some.
 func (d *DB) concurrentCompactions() (usual, most int) {
+	most = max(2, d.opts.Cores/2)
 	if d.writesBlobs.Load() || d.disk.reclaiming.Load() {
-		return 2, 2
+		return most/2 + 1, most
 	}
-	return 1, 2
+	return most / 2, most
+}
+
+// CompactionTime returns the time of all compactions that have ended, divided by the number that may run at
+// the same time.
+func (d *DB) CompactionTime() time.Duration {
+	_, most := d.concurrentCompactions()
+	return time.Duration(d.compactionTime.Load() / int64(most))
 }
 
 // checkBlobFiles returns an error if a blob file of the manifest is missing. Pebble checks only its tables,

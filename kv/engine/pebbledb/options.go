@@ -60,6 +60,8 @@ type Options struct {
 	// MaxMemTables is the number of memtables that may be filled while one is flushed; then writes wait. The
 	// default is 8.
 	MaxMemTables int
+	// Cores is the number of cores of the process, from which the number of concurrent compactions follows.
+	Cores int
 	// MaxOpenFiles limits the number of open tables. The default is 1000.
 	MaxOpenFiles int
 	// LogBytesPerSync is the number of bytes after which the kernel starts to write the log back in the

@@ -142,7 +142,7 @@ func BenchmarkWritesToManyRegions(b *testing.B) {
 				}
 				now += 10_000_000
 				for mail := writeTo(ids...); len(mail) > 0; {
-					round := m.Handle(mail, now)
+					round := m.Handle(m.routed(mail...), now)
 					mail = completions(mail[:0], &round)
 					m.Recycle(&round)
 				}

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"github.com/pingcap/kvproto/pkg/disk_usage"
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
@@ -99,12 +100,53 @@ func (bs *bundles) sendBundle(storeID uint64, b storemsg.Bundle) {
 	bs.send(msg)
 }
 
-// handleBundle handles the parts of a bundle that belong to this machine's regions. Every raft machine of the
-// store receives the whole bundle.
-func (bs *bundles) handleBundle(msg *raft_serverpb.RaftMessage) {
-	own, _ := storemsg.Decode(msg)
-	bundle, _ := own.(storemsg.Bundle)
-	sender := pairlease.Party{StoreID: msg.FromPeer.GetStoreId(), Worker: bundle.Worker}
+// BundlePart is the part of a received bundle that concerns one RaftMachine.
+type BundlePart struct {
+	storemsg.Bundle
+	// From is the sender's store, and DiskUsage that of its disk.
+	From      uint64
+	DiskUsage disk_usage.DiskUsage
+}
+
+func (*BundlePart) IsMail() {}
+
+// DivideBundle returns a bundle's part for each of a store's machines, or nil if nothing concerns it. Each
+// heartbeat and response goes to the owner of its region, and a grant to the machine that has requested it.
+// A request goes to all machines, because it renews their holds even without a heartbeat.
+func (c *Config) DivideBundle(msg *raft_serverpb.RaftMessage, b storemsg.Bundle, workers int,
+	owner func(regionID uint64) int,
+) []*BundlePart {
+	parts := make([]*BundlePart, workers)
+	part := func(worker int) *BundlePart {
+		if parts[worker] == nil {
+			parts[worker] = &BundlePart{From: msg.FromPeer.GetStoreId(), DiskUsage: msg.DiskUsage}
+			parts[worker].Worker = b.Worker
+		}
+		return parts[worker]
+	}
+	for _, h := range b.Heartbeats {
+		p := part(owner(h.RegionID))
+		p.Heartbeats = append(p.Heartbeats, h)
+	}
+	for _, h := range b.Responses {
+		p := part(owner(h.RegionID))
+		p.Responses = append(p.Responses, h)
+	}
+	if b.Request.Session != 0 {
+		for worker := range workers {
+			part(worker).Request = b.Request
+		}
+	}
+	if b.Grant.Session != 0 { // the session of an earlier start selects any machine, which ignores the grant
+		part(int(pairlease.WorkerOf(c.bootID(), b.Grant.Session) % uint64(workers))).Grant = b.Grant
+	}
+	return parts
+}
+
+func (bs *bundles) handleBundle(part *BundlePart) {
+	bs.disks.SetUsage(part.From, part.DiskUsage)
+	bundle := part.Bundle
+	sender := pairlease.Party{StoreID: part.From, Worker: bundle.Worker}
 	bs.answerBundle(sender, &bundle)
 	lease := bs.leases.accept(sender, bundle.Grant)
 	for _, h := range bundle.Responses {
@@ -117,7 +159,7 @@ func (bs *bundles) handleBundle(msg *raft_serverpb.RaftMessage) {
 
 // answerBundle answers each bundle separately, because a grant covers all responses that travel with it.
 func (bs *bundles) answerBundle(sender pairlease.Party, bundle *storemsg.Bundle) {
-	hold, grant := bs.leases.grant(sender, bundle.Request)
+	hold, grant := bs.leases.grant(sender, bundle.Request, len(bundle.Heartbeats) > 0)
 	responses := make([]storemsg.HeartbeatResponse, 0, len(bundle.Heartbeats))
 	for _, h := range bundle.Heartbeats {
 		p := bs.peers.find(h.RegionID)

@@ -170,7 +170,7 @@ func TestWhichPeersIgnoreBundles(t *testing.T) {
 		bundle := leader.sent[0]
 		follower := stores[bundle.ToPeer.StoreId-1].raft
 		change(follower.peers.find(1), bundle)
-		responses := follower.Handle([]Mail{Step{bundle}}, leader.now).Send
+		responses := follower.Handle(follower.routed(Step{bundle}), leader.now).Send
 		own, err := storemsg.Decode(responses[0])
 		require.NoError(t, err)
 		require.Equal(t, name == "", own.(storemsg.Bundle).Len() > 0, name)

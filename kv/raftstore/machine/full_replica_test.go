@@ -12,6 +12,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/diskbudget"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/regionsize"
 	"github.com/shoal-kv/shoal/proto/region"
 )
@@ -113,6 +114,11 @@ func TestFollowerCountsWhatItAccepts(t *testing.T) {
 	g.run(DiskUsage{Limited: true, Room: 1})
 	require.EqualValues(t, 1, offer(entry.Put), "a region continues, however large its entries are")
 	require.EqualValues(t, 20, offer(entry.Delete))
+	share := DiskUsage{Limited: true, Room: 2 * g.raft.unappliedBytes(), Pool: new(diskbudget.Pool)}
+	for _, machine := range []*rig{newRig(t, threeRegion()), g} {
+		machine.run(share)
+	}
+	require.Greater(t, offer(entry.Put), uint64(1), "a region may use the share of another machine")
 	g.run(DiskUsage{})
 	require.EqualValues(t, 20, offer(entry.Put))
 }

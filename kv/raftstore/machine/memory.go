@@ -2,6 +2,7 @@ package machine
 
 import (
 	"slices"
+	"sync/atomic"
 
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
@@ -10,9 +11,9 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 )
 
-// entryMemory is the common memory budget for the entries of all peers of a machine. These are the entries
-// that wait for the log writer or the apply machine, whose queues refer to them, and those that a slow
-// follower may need.
+// entryMemory is the common memory budget for the entries of all peers of a store. These are the entries that
+// wait for the log writer or the apply machine, whose queues refer to them, and those that a slow follower
+// may need. The machines share the budget: with a fixed part for each, a hot region could use only that part.
 //
 // A peer without work for an election timeout keeps no entry that is also on disk. If the budget is exceeded,
 // the other peers release such entries too, in the order in which they began to hold some, and followers then
@@ -27,7 +28,9 @@ type entryMemory struct {
 	*round
 	disks *diskbudget.Budget
 
+	// bytes are those of this machine, and total those of all machines of the store.
 	bytes uint64
+	total *atomic.Uint64
 	// holders are the peers with entries in memory, in the order in which they began to hold some.
 	holders []*peer
 }
@@ -50,7 +53,10 @@ func (em *entryMemory) update(p *peer) {
 			em.holders = slices.DeleteFunc(em.holders, func(q *peer) bool { return q == p })
 		}
 	}
-	em.bytes += now - p.memory.bytes
+	if change := now - p.memory.bytes; change != 0 {
+		em.bytes += change
+		em.total.Add(change)
+	}
 	p.memory.bytes = now
 	if now > 0 && !p.memory.listed {
 		p.memory.listed = true
@@ -60,7 +66,7 @@ func (em *entryMemory) update(p *peer) {
 
 // overBudget reports whether the entries exceed the budget.
 func (em *entryMemory) overBudget() bool {
-	return em.cfg.Raft.MaxMemory > 0 && em.bytes > em.cfg.Raft.MaxMemory
+	return em.cfg.Raft.MaxMemory > 0 && em.total.Load() > em.cfg.Raft.MaxMemory
 }
 
 // evict releases entries that are also on disk, until the budget is kept or no more can be released.

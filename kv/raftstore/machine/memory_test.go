@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"sync/atomic"
 	"testing"
 
 	"github.com/pingcap/kvproto/pkg/eraftpb"
@@ -29,7 +30,8 @@ func TestNothingNewOverTheBudget(t *testing.T) {
 		own, ok := g.raft.memory.admitEntries(p, &raft_serverpb.RaftMessage{Message: m})
 		return len(own.Entries), ok
 	}
-	g.raft.cfg.Raft.MaxMemory, g.raft.memory.bytes = 1000, 1001
+	g.raft.cfg.Raft.MaxMemory = 1000
+	g.raft.memory.total.Store(1001)
 	n, ok := admitted(from(last+1, 3))
 	require.True(t, ok)
 	require.Equal(t, 3, n, "all is applied: it need not wait for others")
@@ -42,7 +44,7 @@ func TestNothingNewOverTheBudget(t *testing.T) {
 	require.Equal(t, 1, n, "what it has it acknowledges")
 	_, ok = admitted(&eraftpb.Message{MsgType: eraftpb.MessageType_MsgHeartbeat})
 	require.True(t, ok)
-	g.raft.memory.bytes = 1000
+	g.raft.memory.total.Store(1000)
 	n, _ = admitted(from(last+1, 3))
 	require.Equal(t, 3, n)
 }
@@ -95,4 +97,24 @@ func TestRestartCountsWhatItLoads(t *testing.T) {
 	require.NoError(t, err)
 	require.Greater(t, m.EntryBytes(), uint64(1000))
 	require.Less(t, m.EntryBytes(), uint64(2000))
+}
+
+// One machine may use the store's whole budget, and its entries count for the other machines.
+func TestMachinesShareTheMemoryBudget(t *testing.T) {
+	cfg := testConfig(1)
+	cfg.EntryBytes, cfg.Raft.MaxMemory = new(atomic.Uint64), 1500
+	at, state := logstore.EntryID{Index: logstore.InitIndex, Term: logstore.InitTerm}, InitialState(nil)
+	state.LastIndex = logstore.InitIndex + 1
+	start := func() *RaftMachine {
+		m, err := NewRaftMachine(cfg, []Restored{{
+			Region: threeRegion(), PeerID: 11, Apply: apply.State(at, at), Raft: state,
+			Tail: []eraftpb.Entry{{Index: logstore.InitIndex + 1, Term: logstore.InitTerm, Data: make([]byte, 1000)}},
+		}})
+		require.NoError(t, err)
+		return m
+	}
+	first := start()
+	require.False(t, first.memory.overBudget())
+	start()
+	require.True(t, first.memory.overBudget())
 }

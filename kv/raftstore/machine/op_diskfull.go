@@ -7,7 +7,6 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/diskbudget"
-	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 )
 
 // This file connects the peers with the budget of the disks (package diskbudget).
@@ -37,7 +36,7 @@ func (m *RaftMachine) unappliedBytes() (bytes uint64) {
 
 // handleDiskUsage records the disk usage of a message's sender.
 func (m *RaftMachine) handleDiskUsage(msg *raft_serverpb.RaftMessage) {
-	if msg.Message != nil || storemsg.IsBundle(msg) {
+	if msg.Message != nil {
 		m.disks.SetUsage(msg.FromPeer.GetStoreId(), msg.DiskUsage)
 	}
 }

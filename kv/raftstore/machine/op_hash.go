@@ -124,14 +124,14 @@ func (rp *repairer) compareHashes(p *peer) {
 // compareNext starts the comparison of the next regions, whether they hibernate or not. Each region is
 // compared once in HashTicks. The comparisons are evenly distributed, because a store must not read all of
 // its data at once. Each start of the store begins with another region, so that a store that restarts often
-// still compares all of them.
+// still compares all of them. Each machine has another phase, so that their comparisons do not coincide.
 func (rp *repairer) compareNext() {
 	peers := rp.peers.all()
 	every, n := rp.cfg.HashTicks, uint64(len(peers))
 	if every == 0 || n == 0 {
 		return
 	}
-	at := rp.cfg.Seed%every + rp.ticks
+	at := (rp.cfg.Seed+rp.cfg.Worker*0x9E3779B97F4A7C15)%every + rp.ticks
 	for i := (at - 1) * n / every; i < at*n/every; i++ {
 		if p := peers[i%n]; p.isLeader() && !p.ending && !p.merge.yielded {
 			rp.peers.markDirty(p)

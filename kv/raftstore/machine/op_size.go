@@ -45,7 +45,8 @@ func (sp *splitter) countRegions() {
 	}
 }
 
-// countNext starts the next count. Each machine counts one region at a time, in a fixed order.
+// countNext starts the next count. Each machine requests one count at a time, in a fixed order, and the
+// shell runs one count at a time for the whole store.
 func (sp *splitter) countNext() {
 	peers := sp.peers.all()
 	for range peers {

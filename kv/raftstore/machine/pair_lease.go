@@ -55,9 +55,16 @@ func (pl *pairLeases) request(storeID uint64, used bool) storemsg.LeaseRequest {
 	return pl.requester.Request(storeID, used, pl.now, pl.ticks)
 }
 
-// grant answers the request in a bundle. The hold is nil if nothing is granted.
-func (pl *pairLeases) grant(to pairlease.Party, req storemsg.LeaseRequest) (*pairlease.Hold, storemsg.LeaseGrant) {
-	if req.Session == 0 || !pl.cfg.hasPairLeases() {
+// grant answers the request in a bundle. used is true if the bundle has heartbeats for this worker. The hold
+// is nil if nothing is granted.
+//
+// A worker that follows no region of the requester grants nothing, or two stores with n workers would
+// exchange n² grants. But the first worker always grants, which shows the requester that this store is back
+// after a restart (needsHeartbeat).
+func (pl *pairLeases) grant(to pairlease.Party, req storemsg.LeaseRequest, used bool,
+) (*pairlease.Hold, storemsg.LeaseGrant) {
+	needed := used || pl.grantor.HasHold(to) || pl.cfg.Worker == 0
+	if req.Session == 0 || !pl.cfg.hasPairLeases() || !needed {
 		return nil, storemsg.LeaseGrant{}
 	}
 	pl.effects.Grants++

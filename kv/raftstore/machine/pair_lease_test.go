@@ -61,7 +61,7 @@ func (s pair) request() *raft_serverpb.RaftMessage {
 }
 
 func (s pair) answer(request *raft_serverpb.RaftMessage) *raft_serverpb.RaftMessage {
-	return s.follower.raft.Handle([]Mail{Step{request}}, s.follower.now).Send[0]
+	return s.follower.raft.Handle(s.follower.raft.routed(Step{request}), s.follower.now).Send[0]
 }
 
 // renewFor renews the pair lease for some time.
@@ -242,4 +242,18 @@ func TestALeaderWhoseSuccessorFailsReleasesItsFollowers(t *testing.T) {
 		s.renewFor(900) // the cover has not ended
 		require.True(t, s.wouldVote(), last)
 	}
+}
+
+// Two stores with n workers would otherwise exchange n² grants in each heartbeat interval.
+func TestAWorkerWithoutFollowersGrantsNothing(t *testing.T) {
+	s := newPair(t)
+	for worker, grants := range []int{1, 0} {
+		cfg := s.follower.raft.cfg
+		cfg.Worker = uint64(worker)
+		other, err := NewRaftMachine(cfg, nil)
+		require.NoError(t, err)
+		require.Len(t, other.Handle(other.routed(Step{s.request()}), s.follower.now).Send, grants)
+	}
+	s.follower.raft.cfg.Worker = 1
+	require.NotNil(t, s.answer(s.request()), "a request without heartbeats renews a hold")
 }

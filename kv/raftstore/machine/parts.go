@@ -1,6 +1,9 @@
 package machine
 
 import (
+	"cmp"
+	"sync/atomic"
+
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/diskbudget"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/pairlease"
 )
@@ -35,7 +38,7 @@ func (a *parts) assemble(r *round) {
 	a.stall = &stallWatch{round: r}
 	a.peers = &roster{round: r, stall: a.stall, byRegion: map[uint64]*peer{}}
 	a.disks = diskbudget.New(r.cfg.StoreID)
-	a.memory = &entryMemory{round: r, disks: a.disks}
+	a.memory = &entryMemory{round: r, disks: a.disks, total: cmp.Or(r.cfg.EntryBytes, new(atomic.Uint64))}
 	a.applies = &lazyApply{round: r}
 	a.leases = &pairLeases{
 		round:     r,

@@ -14,6 +14,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/rules"
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
@@ -80,6 +81,7 @@ func newRigOf(t *testing.T, cfg Config, regions ...*metapb.Region) *rig {
 func (g *rig) run(mail ...Mail) {
 	g.t.Helper()
 	var forStore []Mail
+	mail = g.raft.routed(mail...)
 	for len(mail) > 0 || len(forStore) > 0 || !g.slow && len(g.queue) > 0 {
 		var posted []Addressed
 		if len(mail) > 0 {
@@ -108,6 +110,23 @@ func (g *rig) run(mail ...Mail) {
 		}
 		g.disjoint()
 	}
+}
+
+// routed returns mail as the router of a store with one machine delivers it.
+func (m *RaftMachine) routed(mail ...Mail) (routed []Mail) {
+	for _, one := range mail {
+		step, ok := one.(Step)
+		if !ok || !storemsg.IsBundle(step.Msg) {
+			routed = append(routed, one)
+			continue
+		}
+		own, _ := storemsg.Decode(step.Msg)
+		bundle, _ := own.(storemsg.Bundle)
+		if part := m.cfg.DivideBundle(step.Msg, bundle, 1, func(uint64) int { return 0 })[0]; part != nil {
+			routed = append(routed, part)
+		}
+	}
+	return routed
 }
 
 // dispatch returns the mail that a round causes.

@@ -1,8 +1,8 @@
 package machine
 
-// The writes of all regions are proposed in batches. A batch takes all writes that wait. It is done when its
-// entries are committed, or their leaders have lost their terms. The next batch then starts, and does not
-// wait until these entries are applied. So a lone write never waits, and batches grow with the load.
+// The writes of a machine's regions are proposed in batches. A batch takes all writes that wait. It is done
+// when its entries are committed, or their leaders have lost their terms. The next batch then starts, and
+// does not wait until these entries are applied. So a lone write never waits, and batches grow with the load.
 //
 // In addition to its own bytes, a write costs a share of its entry (a raft message to each follower, an
 // acknowledgement, an applied index) and a share of the round that processes it (a wake-up of every worker on

@@ -17,6 +17,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/keys"
+	"github.com/shoal-kv/shoal/kv/raftstore/entry"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/rules"
 	"github.com/shoal-kv/shoal/proto/gap"
@@ -59,6 +60,29 @@ type Work struct {
 	Finding *Finding
 	// Create is a new region (op_create.go). This request comes from the store's owner.
 	Create *metapb.Region
+}
+
+// IsLocal reports whether the work uses only the state and the data of its own region, and neither adds nor
+// removes a region. Other work must be applied alone, and in the order in which the store has submitted it:
+// for example, a snapshot that absorbs a region relies on that region's earlier Yield.
+func (t *Work) IsLocal() bool {
+	if t.Recover != nil {
+		return false
+	}
+	for i := range t.Entries {
+		if !isLocalEntry(&t.Entries[i]) {
+			return false
+		}
+	}
+	return len(t.Entries) > 0 || t.Log != 0 || t.Observe != nil || t.HashParts > 0 || t.Finding != nil
+}
+
+func isLocalEntry(e *eraftpb.Entry) bool {
+	if IsPlainWrite(e) {
+		return true
+	}
+	local := []entry.Kind{entry.Expire, entry.CompactLog, entry.ComputeHash, entry.VerifyHash}
+	return e.EntryType == eraftpb.EntryType_EntryNormal && slices.Contains(local, entry.Kind(e.Data[1]))
 }
 
 // Waiting is an entry with the callers of its parts, in the order of the parts.
@@ -160,6 +184,12 @@ func New(storeID uint64, tombstones map[uint64]rules.Tombstone) *Machine {
 	}
 	maps.Copy(m.tombstones, tombstones)
 	return m
+}
+
+// Fork returns a machine for another goroutine. The machines share all regions, and each fills its own batch.
+// They may run at the same time only for local work of different regions.
+func (m *Machine) Fork() *Machine {
+	return &Machine{storeID: m.storeID, appliers: m.appliers, parked: m.parked, tombstones: m.tombstones}
 }
 
 // Restore adds a region with its applied index, the merge for which it is prepared, and the merges that it

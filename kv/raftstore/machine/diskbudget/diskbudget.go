@@ -21,7 +21,9 @@
 package diskbudget
 
 import (
+	"cmp"
 	"slices"
+	"sync/atomic"
 
 	"github.com/pingcap/kvproto/pkg/disk_usage"
 	"github.com/pingcap/kvproto/pkg/eraftpb"
@@ -39,16 +41,24 @@ type Budget struct {
 	storeID uint64
 	// full contains the stores, including this one, whose disk is almost full or full.
 	full map[uint64]disk_usage.DiskUsage
-	// reserve is the unused part of Measurement.Spare.
-	reserve uint64
-	// If limited is set, allowance is the data that followers may still accept before the next measurement. A
-	// follower that catches up would otherwise fill the whole reserve before the store notices. The last entry
-	// may exceed it, so that entries of any size pass.
-	limited   bool
-	allowance int64
+	// limited and pool are those of the last measurement.
+	limited bool
+	pool    *Pool
 }
 
-// Measurement describes this store's disk.
+// Pool is the room of one measurement. Each raft machine of a store adds its share, and then any of them may
+// use all of it. Otherwise a hot region could use only the share of its own machine.
+type Pool struct {
+	// reserve is the unused part of the machines' Measurement.Spare.
+	reserve atomic.Int64
+	// allowance is the data that followers may still accept before the next measurement, if that is Limited. A
+	// follower that catches up would otherwise fill the whole reserve before the store notices. The last entry
+	// may exceed it, so that entries of any size pass, and the first one always passes: used is then set.
+	allowance atomic.Int64
+	used      atomic.Bool
+}
+
+// Measurement describes this store's disk. Spare and Room are the shares of one raft machine.
 type Measurement struct {
 	Usage disk_usage.DiskUsage
 	// Spare is the number of bytes that entries may take from now on although the disk is full.
@@ -57,6 +67,8 @@ type Measurement struct {
 	// full.
 	Limited bool
 	Room    uint64
+	// Pool is new for each measurement, and the same for all machines. It may be nil if there is only one.
+	Pool *Pool
 }
 
 // Answers reports whether a leader has recently heard from another peer.
@@ -64,7 +76,7 @@ type Answers func(*metapb.Peer) bool
 
 // New returns the budget of a store that knows of no full disk.
 func New(storeID uint64) *Budget {
-	return &Budget{storeID: storeID, full: make(map[uint64]disk_usage.DiskUsage)}
+	return &Budget{storeID: storeID, full: make(map[uint64]disk_usage.DiskUsage), pool: new(Pool)}
 }
 
 // Usage returns how full a store's disk is.
@@ -86,9 +98,10 @@ const copies = 3
 // Measured records the state of this store's disk, and reports whether its usage has changed. unapplied
 // returns the size of the entries that are not applied yet, which will take a part of the room.
 func (b *Budget) Measured(own Measurement, unapplied func() uint64) (changed bool) {
-	b.reserve, b.limited = own.Spare, own.Limited
+	b.pool, b.limited = cmp.Or(own.Pool, new(Pool)), own.Limited
+	b.pool.reserve.Add(int64(own.Spare))
 	if own.Limited {
-		b.allowance = max(1, (int64(own.Room)-copies*int64(unapplied()))/(copies+1))
+		b.pool.allowance.Add((int64(own.Room) - copies*int64(unapplied())) / (copies + 1))
 	}
 	changed = b.full[b.storeID] != own.Usage
 	b.SetUsage(b.storeID, own.Usage)
@@ -168,17 +181,21 @@ func (b *Budget) TakeRoom(e *eraftpb.Entry, needed bool) bool {
 	if !full && !b.limited || e.EntryType != eraftpb.EntryType_EntryNormal || !entryAddsData(e.Data) {
 		return true
 	}
-	size := uint64(len(e.Data))
+	size := int64(len(e.Data))
 	if !full {
-		allowed := b.allowance > 0
-		b.allowance -= int64(size)
-		return allowed
+		before, used := b.pool.allowance.Add(-size)+size, b.pool.used.Swap(true)
+		return before > 0 || !used
 	}
-	if !needed || size > b.reserve {
-		return false
+	for {
+		reserve := b.pool.reserve.Load()
+		if !needed || size > reserve {
+			return false
+		}
+		taken := b.pool.reserve.CompareAndSwap(reserve, reserve-size)
+		if taken {
+			return true
+		}
 	}
-	b.reserve -= size
-	return true
 }
 
 func entryAddsData(payload []byte) (adds bool) {

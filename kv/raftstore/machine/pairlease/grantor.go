@@ -52,6 +52,9 @@ func (g *Grantor) Grant(to Party, request storemsg.LeaseRequest, now boottime.In
 	}
 }
 
+// HasHold reports whether a request of a party would renew or replace a hold.
+func (g *Grantor) HasHold(to Party) bool { return g.holds[to] != nil }
+
 // end ends the generation for a party. Its followers still hold their votes for the time that was granted.
 func (g *Grantor) end(to Party) {
 	if h := g.holds[to]; h != nil {

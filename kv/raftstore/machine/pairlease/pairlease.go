@@ -9,10 +9,10 @@
 //
 //	request  A worker adds a request to each bundle of heartbeats. It sends a bundle in each heartbeat
 //	         interval, even if no region has a heartbeat, until its leaders no longer use the other store.
-//	grant    Each worker of the other store promises that its followers hold their votes, as if each of them
-//	         had received a heartbeat. The promise covers only the followers that have responded to such a
-//	         bundle in the same generation, and each of them only for the grant's duration after that
-//	         response (Cover).
+//	grant    Each worker of the other store that follows such regions promises that its followers hold their
+//	         votes, as if each of them had received a heartbeat. The promise covers only the followers that
+//	         have responded to such a bundle in the same generation, and each of them only for the grant's
+//	         duration after that response (Cover).
 //	extend   A leader records these responses in an Extension of its lease. Readers find it in the region's
 //	         view, so a grant renews all regions without a visit to any of them.
 //	suspend  A transfer, or a change of the members or of the range, suspends a region's lease. The leader
@@ -39,5 +39,11 @@ type Config struct {
 // uniqueID returns the nth ID of this worker. With high probability, no other worker and no other start of
 // the store has the same ID, even if its boot ID is similar. It is never 0.
 func (c *Config) uniqueID(n uint64) uint64 {
-	return (c.BootID + (c.Worker<<48+n)*0x9E3779B97F4A7C15) | 1<<63
+	return (c.BootID + (c.Worker<<48+n)*scatter) | 1<<63
 }
+
+// The product of scatter and gather is 1 modulo 2⁶⁴.
+const scatter, gather = 0x9E3779B97F4A7C15, 0xF1DE83E19937733D
+
+// WorkerOf returns the worker to which a session belongs, if the session is of this start of the store.
+func WorkerOf(bootID, session uint64) uint64 { return (session - bootID) * gather &^ (1 << 63) >> 48 }

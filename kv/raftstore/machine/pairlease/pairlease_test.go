@@ -67,3 +67,15 @@ func TestFormerFollowersAreBoundForTheLongestGrantedDuration(t *testing.T) {
 	r.Release()
 	require.False(t, r.Binds(former, 0))
 }
+
+func TestASessionNamesItsWorker(t *testing.T) {
+	for _, bootID := range []uint64{1 << 63, 1<<64 - 1, 0xDEADBEEF12345678} {
+		for worker := range uint64(200) {
+			r := NewRequester(Config{BootID: bootID, Worker: worker})
+			for range 3 {
+				require.Equal(t, worker, WorkerOf(bootID, r.Request(2, true, 1, 1).Session))
+				r.Release()
+			}
+		}
+	}
+}
