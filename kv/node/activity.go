@@ -43,7 +43,7 @@ func processUsage() (cpu time.Duration, memory uint64) {
 // describeLoad returns what the scheduler needs to spread the work.
 func (n *Node) describeLoad() (l registration.Load) {
 	if use := n.meters.cpu.Load(); use != nil {
-		l.Cores, l.Spare = use.cores, use.sparePercent()
+		l.Cores, l.Spare, l.Workers = use.cores, use.sparePercent(), use.workers
 	}
 	l.Stalls, l.SinceStall = n.meters.stalls.recent()
 	l.Window, l.Busiest = n.traffic.LastWindow()

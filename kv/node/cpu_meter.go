@@ -12,6 +12,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/cgroup"
 	"github.com/shoal-kv/shoal/internal/wait"
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // cpuWindow is the time over which a store measures its CPU use for the scheduler. In a shorter time, a
@@ -21,10 +22,12 @@ const cpuWindow = 15 * time.Second
 // measureCPU measures one window after the other, until ctx ends. Only the scheduler and the metrics use the
 // results.
 func (n *Node) measureCPU(ctx context.Context) {
-	for meter := startCPUMeter(n.cores); wait.Sleep(ctx, cpuWindow); {
-		next := startCPUMeter(n.cores)
-		n.meters.cpu.Store(meter.until(next))
-		meter = next
+	for meter, busy := startCPUMeter(n.cores), n.busyTimes(); wait.Sleep(ctx, cpuWindow); {
+		next, nextBusy := startCPUMeter(n.cores), n.busyTimes()
+		use := meter.until(next)
+		use.workers = nextBusy.since(busy, next.began.Sub(meter.began))
+		n.meters.cpu.Store(use)
+		meter, busy = next, nextBusy
 	}
 }
 
@@ -35,6 +38,7 @@ type cpuUse struct {
 	capped bool
 	// used is what the store has used, and idle what no process of the machine has used.
 	used, idle float64
+	workers    map[registration.WorkerKind]registration.Utilization
 }
 
 // percent returns the share of its cores that the store has used. A nil cpuUse returns 0.

@@ -174,7 +174,7 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		engineSize, engineCache, engineSyncs, engineStall, engineFlow, engineEvent, level0, regionCount, storeSize,
 		storeUsage, channelFull, unknownKind, noLeader, pending, cores, memoryQuota, memoryUsed, tooBusy,
-		stuck, newestSize, newestScans, encryptionOn, encryptionBytes,
+		stuck, newestSize, newestScans, encryptionOn, encryptionBytes, workerBusy,
 	} {
 		ch <- d
 	}
@@ -221,6 +221,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	for name, n := range c.n.store.Pending() {
 		gauge(pending, uint64(n), name)
 	}
+	c.n.busyTimes().collect(ch)
 	c.collectRegions(gauge)
 	c.n.engines.collectEncryption(gauge)
 	var stats pdpb.StoreStats

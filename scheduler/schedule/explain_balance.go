@@ -39,6 +39,7 @@ func (c *Coordinator) ExplainBalance(now time.Time) api.BalanceExplanation {
 	e.Findings = append(e.Findings, leaders...)
 	e.Findings = append(e.Findings, regions...)
 	e.Findings = append(e.Findings, load...)
+	e.Findings = append(e.Findings, c.workerFindings(now)...)
 	e.Findings = append(e.Findings, c.stallFindings()...)
 	e.Findings = append(e.Findings, c.schedulerFindings(now, &e)...)
 	e.Findings = append(e.Findings, c.storeFindings(now)...)

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/proto/region"
+	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/schedsim"
@@ -334,6 +335,24 @@ func TestAStoreThatStallsLeadsNothingForAGrowingTime(t *testing.T) {
 
 	c.Store(2).Self.Load.Stalls = 5
 	require.Equal(t, 10, leadersAfter(5, 0), "most stores stall")
+}
+
+func TestASaturatedWorkerIsNamed(t *testing.T) {
+	c := withCores(3, 9)
+	report := func(store uint64, busiest, mean uint64) string {
+		c.Store(store).Self.Load.Workers = map[registration.WorkerKind]registration.Utilization{
+			registration.ApplyWorker: {Busiest: busiest, Mean: mean}, "of a later release": {Busiest: 100, Mean: 100},
+		}
+		c.Run(time.Minute, nil)
+		var text string
+		for _, f := range c.Term.Schedule.ExplainBalance(c.Now()).Findings {
+			text += f.Text + "; " + f.Do + "\n"
+		}
+		return text
+	}
+	require.NotContains(t, report(2, 89, 89), "saturated")
+	require.Regexp(t, "An apply worker of store 2 is saturated: it works 95 % of the time; .* add cores", report(2, 95, 90))
+	require.Regexp(t, "store 3 .* the mean of its kind is 20 %. .* on 1 other store; .* split", report(3, 99, 20))
 }
 
 func TestAnIdleClusterHasNoUnevenLoad(t *testing.T) {
