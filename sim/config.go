@@ -73,7 +73,7 @@ type Config struct {
 	Faults map[string]float64
 	// Weather is the behaviour of the network while there are faults.
 	Weather world.Weather
-	// RaftWorkers is the number of raft workers of each store; 0 means 1.
+	// RaftWorkers is the greatest number of raft workers and of apply workers of a store; 0 means 1.
 	RaftWorkers int
 }
 

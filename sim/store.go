@@ -240,7 +240,7 @@ func (s *store) open() (err error) {
 	}
 	s.running = cfg.Settings
 	s.st, err = raftstore.Open(raftstore.Options{
-		Machine: cfg, RaftWorkers: max(1, s.c.cfg.RaftWorkers), Limits: s.c.cfg.Limits, Tick: s.settings.tick,
+		Machine: cfg, RaftWorkers: s.workers(), Limits: s.c.cfg.Limits, Tick: s.settings.tick,
 		Stats: s.disk.Stats, Disk: s.opened, Transport: s, Scheduler: s,
 		Clock:  func() machine.Instant { return machine.Instant(s.p.Monotonic()) },
 		Logger: zap.NewNop(), Metrics: s.metrics,
@@ -248,6 +248,15 @@ func (s *store) open() (err error) {
 		Observed: func(reports []apply.Observed) { s.feeds.observed(reports) },
 	})
 	return err
+}
+
+// workers returns the number of raft workers for this start. Every third start has one fewer, so that stores
+// divide their regions differently from each other, and from their own earlier starts.
+func (s *store) workers() int {
+	if (s.id+s.lives)%3 == 0 {
+		return max(1, s.c.cfg.RaftWorkers-1)
+	}
+	return max(1, s.c.cfg.RaftWorkers)
 }
 
 // beginStart adds a start to the record of the data directory.

@@ -40,6 +40,9 @@ func StartLocal(t testing.TB, s Shape, logs string) Cluster {
 	if s.LateDisks != 0 {
 		o.InMemory, o.NodeOptions = false, []node.Option{node.WithLogFS(lateDisk{longest: s.LateDisks.Duration()})}
 	}
+	if s.Cores != 0 {
+		o.NodeOptions = append(o.NodeOptions, node.WithCores(s.Cores))
+	}
 	security := &o.Config.Security
 	security.CAPath, security.CertPath, security.KeyPath = c.files.CA, c.files.Cert, c.files.Key
 	o.Scheduler.Security, o.Scheduler.Schedule = c.files, schedule.DefaultConfig()

@@ -185,6 +185,7 @@ func Draw(seed uint64, without ...string) Plan {
 	if g.on["late"] && g.on["faults"] && len(g.enabled("one-writer", "huge", "rate", "bank")) == 0 {
 		g.addOvertakers(&p, duration)
 	}
+	p.Cluster.Cores = pick(g, 2, 8, 32) // 1, 4 and 16 raft workers
 	return p
 }
 

@@ -25,6 +25,8 @@ type Plan struct {
 // Shape describes a cluster.
 type Shape struct {
 	Stores int `json:"stores"`
+	// Cores replaces the number of cores from which each store derives its workers.
+	Cores int `json:"cores,omitempty"`
 	// Neighbours adds keyspaces, in which another program writes the same keys. With Keyspace, the programs
 	// use a keyspace between them. Otherwise they use the keys outside of all keyspaces.
 	Neighbours bool `json:"neighbours,omitempty"`

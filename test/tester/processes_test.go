@@ -49,6 +49,9 @@ func processes(bin string) Starter {
 		setup := process.Setup{
 			Schedulers: 1, Stores: s.Stores, StoreFlags: []string{"--config", config}, Members: files, Client: files, Tap: c.tap,
 		}
+		if s.Cores != 0 {
+			setup.StoreEnv = []string{fmt.Sprint("GOMAXPROCS=", s.Cores)}
+		}
 		if s.Previous {
 			releases := feature.Releases()
 			c.Cluster = setup.Start(t, process.ReleaseBinary(t, releases[len(releases)-2].Commit))

@@ -79,6 +79,7 @@ func (p *Plan) edits() iter.Seq[func()] {
 	for _, flag := range []*bool{&s.TLS, &s.SmallRegions, &s.SmallAnswers, &s.MemoryLocks, &s.Previous} {
 		reset(&e, flag, false)
 	}
+	reset(&e, &s.Cores, 0)
 	reset(&e, &s.Delay, 0)
 	reset(&e, &s.Requests, 0)
 	if !p.has(outages...) && !p.Cluster.Previous {

@@ -23,6 +23,8 @@ type Setup struct {
 	Schedulers, Stores int
 	// Flags are the flags of all processes, and the others those of the stores or the schedulers.
 	Flags, StoreFlags, SchedulerFlags []string
+	// StoreEnv is added to the environment of the stores.
+	StoreEnv []string
 	// Members is the certificate of all processes, and Client that of the test. Without them, the connections
 	// are in plain text.
 	Members, Client rpc.Files
@@ -167,7 +169,11 @@ func (c *Cluster) start(name, bin string, args ...string) *Process {
 	if f := c.setup.Members; f.Enabled() {
 		args = append(args, "--cacert", f.CA, "--cert", f.Cert, "--key", f.Key)
 	}
-	return Start(c.t, filepath.Join(c.logs, name+".log"), bin, args...)
+	var env []string
+	if args[0] == "store" {
+		env = c.setup.StoreEnv
+	}
+	return startIn(c.t, env, filepath.Join(c.logs, name+".log"), bin, args)
 }
 
 // PD returns the schedulers' host:port for clients, separated by commas.

@@ -70,6 +70,7 @@ func FreeAddresses(t testing.TB, n int) []string {
 type Process struct {
 	Bin  string
 	Args []string
+	Env  []string // in addition to the test's environment
 	Log  string
 
 	t   testing.TB
@@ -78,7 +79,11 @@ type Process struct {
 
 // Start starts a process and kills it when the test ends. A failed test prints the end of its output.
 func Start(t testing.TB, log, bin string, args ...string) *Process {
-	p := &Process{Bin: bin, Args: args, Log: log, t: t}
+	return startIn(t, nil, log, bin, args)
+}
+
+func startIn(t testing.TB, env []string, log, bin string, args []string) *Process {
+	p := &Process{Bin: bin, Args: args, Env: env, Log: log, t: t}
 	t.Cleanup(func() {
 		p.Kill()
 		if t.Failed() {
@@ -96,7 +101,7 @@ func (p *Process) Start() {
 	require.NoError(p.t, err)
 	defer log.Close()
 	p.cmd = exec.Command(p.Bin, p.Args...)
-	p.cmd.Stdout, p.cmd.Stderr = log, log
+	p.cmd.Stdout, p.cmd.Stderr, p.cmd.Env = log, log, append(os.Environ(), p.Env...)
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	require.NoError(p.t, p.cmd.Start())
 }
