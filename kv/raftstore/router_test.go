@@ -59,10 +59,11 @@ func TestABundleIsDividedAmongTheWorkers(t *testing.T) {
 	beat := &raft_serverpb.RaftMessage{RegionId: 1, Message: &eraftpb.Message{MsgType: eraftpb.MessageType_MsgHeartbeat}}
 	deliver(storemsg.Bundle{Heartbeats: heartbeats, Request: request, Worker: 9}, beat)
 	for worker, box := range r.raft {
-		part := &machine.BundlePart{Bundle: storemsg.Bundle{Request: request, Worker: 9}}
+		part := machine.BundlePart{Bundle: storemsg.Bundle{Request: request, Worker: 9}}
 		want := []machine.Mail{part}
 		if worker == r.worker(1) {
-			part.Heartbeats, want = heartbeats, append(want, machine.Step{Msg: beat})
+			part.Heartbeats = heartbeats
+			want = []machine.Mail{part, machine.Step{Msg: beat}}
 		}
 		require.Equal(t, want, box.take(nil))
 	}

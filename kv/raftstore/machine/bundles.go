@@ -108,7 +108,7 @@ type BundlePart struct {
 	DiskUsage disk_usage.DiskUsage
 }
 
-func (*BundlePart) IsMail() {}
+func (BundlePart) IsMail() {}
 
 // DivideBundle returns a bundle's part for each of a store's machines, or nil if nothing concerns it. Each
 // heartbeat and response goes to the owner of its region, and a grant to the machine that has requested it.
@@ -143,7 +143,7 @@ func (c *Config) DivideBundle(msg *raft_serverpb.RaftMessage, b storemsg.Bundle,
 	return parts
 }
 
-func (bs *bundles) handleBundle(part *BundlePart) {
+func (bs *bundles) handleBundle(part BundlePart) {
 	bs.disks.SetUsage(part.From, part.DiskUsage)
 	bundle := part.Bundle
 	sender := pairlease.Party{StoreID: part.From, Worker: bundle.Worker}

@@ -123,7 +123,7 @@ func (m *RaftMachine) routed(mail ...Mail) (routed []Mail) {
 		own, _ := storemsg.Decode(step.Msg)
 		bundle, _ := own.(storemsg.Bundle)
 		if part := m.cfg.DivideBundle(step.Msg, bundle, 1, func(uint64) int { return 0 })[0]; part != nil {
-			routed = append(routed, part)
+			routed = append(routed, *part)
 		}
 	}
 	return routed
