@@ -162,3 +162,13 @@ func TestClosedEngineIsNotCalled(t *testing.T) {
 		require.EqualValues(t, 1, b.asked.Load())
 	})
 }
+
+func TestCompactionsFollowTheCores(t *testing.T) {
+	for cores, want := range map[int][3]int{0: {1, 2, 2}, 2: {1, 2, 2}, 6: {1, 2, 3}, 16: {4, 5, 8}} {
+		d := &DB{opts: Options{Cores: cores}, disk: new(disk)}
+		usual, most := d.concurrentCompactions()
+		d.writesBlobs.Store(true)
+		withBlobs, _ := d.concurrentCompactions()
+		require.Equal(t, want, [3]int{usual, withBlobs, most}, "%d cores", cores)
+	}
+}
