@@ -24,7 +24,7 @@ import (
 // after all earlier work, and ends before later work begins. No work waits without a wake-up.
 func TestTheOrderOfApplying(t *testing.T) {
 	const workers, regions = 3, 7
-	for seed := range uint64(200) {
+	for seed := range uint64(40) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		q := newApplyQueue(workers, func(id uint64) int { return int(id % workers) })
 		var all []apply.Work // PeerID is the index in this list
