@@ -8,6 +8,8 @@
 #                  FLAGS=--help explains it
 #   cold           three of these loads beside PostgreSQL, on data of ten times the cache, with 1 ms added to each read
 #                  of the disk; needs strace; ten minutes
+#   shares         how many cores a store can use: the shares of its busiest goroutine and lock; three minutes;
+#                  FLAGS=--help explains it
 #   regions        writes and transactions in many regions, with raft's work for each; FLAGS="--baseline FILE"
 #   guards         this build beside an earlier one where larger batches could harm: a lone client, the p99, and twelve
 #                  stores; FLAGS=FILE names that build; 15 minutes
@@ -39,7 +41,7 @@ compare() { bin/shoal bench compare --turns 5 --rounds 1 --duration 10s --warmup
 
 case $name in
 benchmarks | postgresql | regions | guards | aged | network | growth | encryption | large | aging | scale | client | http | \
-	leases | capped | shop | cold)
+	leases | capped | shop | cold | shares)
 	make -s build
 	;;
 esac
@@ -50,7 +52,7 @@ postgresql)
 	;;
 regions) tools/bench/benchmarks.sh --only 'large-bank.*|txn-200|raw-500|raw-3000' --results bin/regions.jsonl "$@" ;;
 aged) tools/bench/benchmarks.sh --only 'aged-.*' --results bin/aged.jsonl "$@" ;;
-guards | network | scale | http | leases | shop) "tools/bench/$name.sh" "$@" ;;
+guards | network | scale | http | leases | shop | shares) "tools/bench/$name.sh" "$@" ;;
 cold)
 	[ $# -gt 0 ] || set -- shoal postgresql
 	CUSTOMERS=600000 CACHE=8 DELAY=1000 LOADS='^(get/64|get-20/16|transfer/64)$' tools/bench/shop.sh "$@"
