@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Shows how many cores a store can use: shares.sh [LOAD...], by default order/32 transfer/64 get/64 of the shop.
-# The stores run with GOMAXPROCS=16. For each load, it prints the share of the busiest store's CPU time that single
-# goroutines use, and the share that is spent while a lock is held. A largest share of 1/12 allows at most twelve cores.
-# A machine with fewer cores shows these bounds too.
+# Stores and client run with GOMAXPROCS=16. For each load, it prints the share of the busiest store's CPU time that
+# single goroutines use, and the share that is spent while a lock is held. A largest share of 1/12 allows at most twelve
+# cores. A machine with fewer cores shows these bounds too.
 #
 # Each store records an execution trace and a CPU profile together, so that the trace has the goroutine and the stack
 # of 100 samples for each second of CPU time. A share of 0.1 among 1,000 samples has a standard error of 0.01.
@@ -42,7 +42,7 @@ retry has_even_stores shop || fail "$(ctl shop explain balance)"
 "$shop" shoal "${pd[shop]}" fill
 
 for load; do
-	"$shop" -warmup 1s -duration $((run + 2))s shoal "${pd[shop]}" "$load" >"$work/rate" &
+	GOMAXPROCS=${CORES:-16} "$shop" -warmup 1s -duration $((run + 2))s shoal "${pd[shop]}" "$load" >"$work/rate" &
 	running=($!)
 	sleep 2
 	for store in $(api shop stores | jq -r '.stores[].store.status_address'); do

@@ -59,6 +59,8 @@ type queue struct {
 	// stage is nil for direct requests. wake wakes the stream's sender.
 	stage *stage
 	wake  func()
+	// store is the ID of the store if its other lanes share the stage, and otherwise 0.
+	store uint64
 	// due is set when the stage lets the requests leave.
 	due atomic.Bool
 	// One batch at a time is timed, until it or a later one has an answer. timed is its number, and timedAt the

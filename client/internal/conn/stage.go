@@ -88,12 +88,14 @@ func (s *stage) addWriter() {
 	s.next.writers++
 }
 
-// answered notes that a queue's last batch needs no further answer.
+// answered notes that the last batch of a queue's store needs no further answer.
 func (s *stage) answered(q *queue) {
 	s.mu.Lock()
-	wasLast := len(s.awaited) == 1 && s.awaited[0] == q
-	s.awaited = slices.DeleteFunc(s.awaited, func(other *queue) bool { return other == q })
-	if now := time.Now(); wasLast && now.Before(s.until) {
+	before := len(s.awaited)
+	s.awaited = slices.DeleteFunc(s.awaited, func(other *queue) bool {
+		return other == q || q.store != 0 && other.store == q.store
+	})
+	if now := time.Now(); before > 0 && len(s.awaited) == 0 && now.Before(s.until) {
 		s.expected = (s.last.writers + s.next.writers) * expectedQuarters / 4
 		s.until = now.Add(now.Sub(s.began) / returnDivisor)
 	}
