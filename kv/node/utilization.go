@@ -19,6 +19,8 @@ type busyTimes map[registration.WorkerKind][]time.Duration
 
 func (n *Node) busyTimes() busyTimes {
 	times := n.store.BusyTimes()
+	times[registration.Executor] = []time.Duration{n.server.ExecutorTime()}
+	times[registration.DiskReaders] = []time.Duration{n.engines.readers.Stats().Busy}
 	for _, db := range n.engines.pebbles {
 		if db.name == stateDir {
 			times[registration.Compactions] = []time.Duration{db.CompactionTime()}

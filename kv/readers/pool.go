@@ -14,6 +14,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
@@ -44,6 +45,8 @@ type Pool struct {
 	watches []*Watch
 	places  map[keyspace.Space]int
 	stats   Stats
+	// counted is the time up to which stats.Busy is counted.
+	counted time.Time
 	// wanted is set if a goroutine has got no place since the last one was freed.
 	wanted bool
 }
@@ -54,13 +57,23 @@ type Stats struct {
 	Readers int
 	// Granted and Refused count the requests for a place.
 	Granted, Refused uint64
+	// Busy is the mean time for which the places of a lone keyspace have been in use.
+	Busy time.Duration
 }
 
 // Stats returns the present figures.
 func (p *Pool) Stats() Stats {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.count(0)
 	return p.stats
+}
+
+// count changes the number of readers. The caller holds mu.
+func (p *Pool) count(change int) {
+	now := time.Now()
+	p.stats.Busy += time.Duration(p.stats.Readers) * now.Sub(p.counted) / (maxReaders / 2)
+	p.stats.Readers, p.counted = p.stats.Readers+change, now
 }
 
 // BeginRead reports that a goroutine is about to read some bytes of a file. EndRead must follow.
@@ -113,7 +126,7 @@ func (p *Pool) take(owner keyspace.Space) bool {
 		p.places = make(map[keyspace.Space]int)
 	}
 	p.places[owner]++
-	p.stats.Readers++
+	p.count(1)
 	p.stats.Granted++
 	return true
 }
@@ -121,7 +134,7 @@ func (p *Pool) take(owner keyspace.Space) bool {
 func (p *Pool) free(owner keyspace.Space) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.stats.Readers--
+	p.count(-1)
 	if p.places[owner]--; p.places[owner] == 0 {
 		delete(p.places, owner)
 	}

@@ -54,6 +54,8 @@ func TestAKeyspaceLeavesPlacesToOthers(t *testing.T) {
 				defer end()
 			}
 		}
+		time.Sleep(6 * time.Second)
+		require.InDelta(t, 10, p.Stats().Busy.Seconds(), 0.1, "a half and a third of the places")
 		placed, end := waitFor(&p, 2, 1)
 		defer end()
 		require.True(t, placed)

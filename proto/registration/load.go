@@ -30,6 +30,8 @@ type WorkerKind string
 
 // The kinds of workers.
 const (
+	Executor    WorkerKind = "executor"
+	DiskReaders WorkerKind = "disk readers"
 	RaftWorker  WorkerKind = "raft worker"
 	LogWriter   WorkerKind = "log writer"
 	ApplyWorker WorkerKind = "apply worker"

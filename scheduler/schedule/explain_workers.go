@@ -29,6 +29,11 @@ var workerAdvice = []struct {
 	level       api.Level
 	subject, do string
 }{
+	{registration.Executor, api.Waits, "The executor", "add a store; more cores do not help"},
+	{
+		registration.DiskReaders, api.Waits, "The pool for reads of the disk",
+		"use a disk with more IOPS, give the store more memory, or add a store",
+	},
 	{registration.RaftWorker, api.Waits, "A raft worker", addCores},
 	// The log writer is always busy under concurrent writes, but each sync serves all writes that wait.
 	{
