@@ -62,12 +62,14 @@ type profile struct {
 	samples, overhead int
 	goroutines        map[trace.GoID]int
 	locks             map[string]int
-	// names has the function that describes each goroutine best.
-	names map[trace.GoID]string
+	// names counts the results of nameOf for each goroutine. The most frequent one is its name.
+	names map[trace.GoID]map[string]int
 }
 
 func newProfile() *profile {
-	return &profile{goroutines: map[trace.GoID]int{}, locks: map[string]int{}, names: map[trace.GoID]string{}}
+	return &profile{
+		goroutines: map[trace.GoID]int{}, locks: map[string]int{}, names: map[trace.GoID]map[string]int{},
+	}
 }
 
 func readTrace(name string, code *sources) (*profile, error) {
@@ -104,9 +106,10 @@ func (p *profile) add(g trace.GoID, stack []trace.StackFrame, code *sources) {
 	}
 	p.samples++
 	p.goroutines[g]++
-	if name := nameOf(stack); len(name) > len(p.names[g]) {
-		p.names[g] = name
+	if p.names[g] == nil {
+		p.names[g] = map[string]int{}
 	}
+	p.names[g][nameOf(stack)]++
 	for _, lock := range code.heldIn(stack) {
 		p.locks[lock]++
 	}
@@ -141,7 +144,7 @@ func (p *profile) print(top int) {
 	fmt.Printf("%d samples, and %d of Go's scheduler and of the measurement\n", p.samples, p.overhead)
 	busiest, all, count := map[string]int{}, map[string]int{}, map[string]int{}
 	for g, n := range p.goroutines {
-		name := p.names[g]
+		name := largest(p.names[g], 1)[0]
 		busiest[name], all[name], count[name] = max(busiest[name], n), all[name]+n, count[name]+1
 	}
 	share := func(n int) float64 { return float64(n) / float64(p.samples) }
