@@ -7,7 +7,7 @@
 #   shop           an application's twelve loads beside PostgreSQL and MongoDB, or beside another build; 20 minutes;
 #                  FLAGS=--help explains it
 #   cold           three of these loads beside PostgreSQL, on data of ten times the cache, with 1 ms added to each read
-#                  of the disk; needs strace; ten minutes
+#                  of the disk; seven minutes
 #   shares         how many cores a store can use: the shares of its busiest goroutine and lock; three minutes;
 #                  FLAGS=--help explains it
 #   regions        writes and transactions in many regions, with raft's work for each; FLAGS="--baseline FILE"
@@ -55,7 +55,7 @@ aged) tools/bench/benchmarks.sh --only 'aged-.*' --results bin/aged.jsonl "$@" ;
 guards | network | scale | http | leases | shop | shares) "tools/bench/$name.sh" "$@" ;;
 cold)
 	[ $# -gt 0 ] || set -- shoal postgresql
-	CUSTOMERS=600000 CACHE=8 DELAY=1000 LOADS='^(get/64|get-20/16|transfer/64)$' tools/bench/shop.sh "$@"
+	CUSTOMERS=600000 CACHE=8 DELAY=1ms LOADS='^(get/64|get-20/16|transfer/64)$' tools/bench/shop.sh "$@"
 	;;
 failover)
 	[ -n "${SHOAL_BIN:-}" ] || make -s build

@@ -7,7 +7,7 @@
 # SHOAL_FLAGS of this checkout's playground. pg_config finds PostgreSQL, which should be release 18, and PATH mongod.
 #
 # For data that is larger than the memory, it may set the CUSTOMERS (300000), the CACHE of each store and each PostgreSQL
-# server in MiB, and the DELAY in microseconds that strace adds to each of their reads of a file.
+# server in MiB, and a DELAY such as 1ms for each of their reads of a file.
 set -euo pipefail
 export LC_ALL=C
 [[ ${1:-} != -* ]] || { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
@@ -20,9 +20,8 @@ source "$here/postgresql.sh"
 needs curl jq column
 declare -A command servers
 if [ -n "${DELAY:-}" ]; then
-	needs strace
-	reads=pread64,preadv,preadv2
-	launcher=(strace -D -f -qq --seccomp-bpf -o /dev/null -e "trace=$reads" -e "inject=$reads:delay_enter=$DELAY")
+	go build -o "$work/slowdisk" "$(realpath "$here/slowdisk")"
+	launcher=("$work/slowdisk" "$DELAY")
 fi
 [ -z "${CACHE:-}" ] || pg_buffers=${CACHE}MB
 

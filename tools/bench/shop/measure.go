@@ -62,13 +62,21 @@ func measure(ctx context.Context, s shop, l load, t timing) (figures, error) {
 	return figures{n / t.duration.Seconds(), milliseconds(50), milliseconds(99), cpu / n}, nil
 }
 
-// cpuTime returns the CPU time of some processes and their children, also of the ended ones.
+// cpuTime returns the CPU time of some processes and their descendants, also of the ended ones.
 func cpuTime(pids []string) (sum time.Duration, _ error) {
 	const tick = time.Second / 100 // Linux reports these times in hundredths of a second
 	all, err := procfs.AllProcs()
+	stats := make(map[int]procfs.ProcStat)
 	for _, p := range all {
-		stat, err := p.Stat()
-		if err == nil && (slices.Contains(pids, strconv.Itoa(p.PID)) || slices.Contains(pids, strconv.Itoa(stat.PPID))) {
+		if stat, err := p.Stat(); err == nil {
+			stats[p.PID] = stat
+		}
+	}
+	for pid, stat := range stats {
+		for pid != 0 && !slices.Contains(pids, strconv.Itoa(pid)) {
+			pid = stats[pid].PPID
+		}
+		if pid != 0 {
 			sum += time.Duration(int(stat.UTime+stat.STime)+stat.CUTime+stat.CSTime) * tick
 		}
 	}
