@@ -9,7 +9,7 @@
 #   regions        writes and transactions in many regions, with raft's work for each; FLAGS="--baseline FILE"
 #   guards         this build beside an earlier one where larger batches could harm: a lone client, the p99, and twelve
 #                  stores; FLAGS=FILE names that build; 15 minutes
-#   failover       the longest wait of any call of package shoal when a process fails; 20 minutes; the environment may set
+#   failover       the longest wait of any call of package shoal when a process fails; 30 minutes; the environment may set
 #                  FAULTS="store-killed store-hangs scheduler-killed scheduler-hangs", TRIALS=10, REGIONS="6 1100", and
 #                  SHOAL_BIN, which names other servers for this tree's client
 #   aged           scans of keys with 50 versions, and what they cost the writers of those keys; FLAGS="--baseline FILE"
