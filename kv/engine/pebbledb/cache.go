@@ -10,3 +10,16 @@ func (d *DB) ResizeCache(bytes int64) {
 		d.popts.Cache.Reserve(int(before - bytes))
 	}
 }
+
+// exemptMemTables gives the cache back what Pebble has reserved for memtables. They have memory of their own,
+// and would otherwise leave no block in a cache that is smaller than two of them. Further memtables exist
+// only during a backlog of flushes. Only the reclaimer's goroutine calls it.
+func (d *DB) exemptMemTables() {
+	if d.usable() != nil {
+		return
+	}
+	memTables := d.pdb.Metrics().MemTable
+	exempt := min(int(memTables.Size+memTables.ZombieSize), 2*d.opts.MemTableBytes)
+	d.popts.Cache.Reserve(d.reclaim.exempt - exempt)
+	d.reclaim.exempt = exempt
+}

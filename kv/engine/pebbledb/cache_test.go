@@ -13,9 +13,9 @@ import (
 )
 
 // An enlarged cache keeps more blocks than the size at the start allowed. A cache that is made smaller drops
-// them.
+// them. Memtables take none of it.
 func TestCacheIsResized(t *testing.T) {
-	db, err := pebbledb.Open(pebbledb.Options{Dir: "/db", FS: vfs.NewMem(), BlockCacheBytes: 2 << 20, MemTableBytes: 256 << 10})
+	db, err := pebbledb.Open(pebbledb.Options{Dir: "/db", FS: vfs.NewMem(), BlockCacheBytes: 2 << 20, MemTableBytes: 2 << 20})
 	require.NoError(t, err)
 	value := make([]byte, 1000)
 	for i := range 80 {
@@ -30,6 +30,7 @@ func TestCacheIsResized(t *testing.T) {
 	// A compaction that ends later would remove the blocks of its input from the cache.
 	require.NoError(t, db.FlushNow())
 	require.Eventually(t, db.Settled, waitLimit, waitTick)
+	const small = uint64(2<<20 + 64<<10) // each shard of the cache may exceed its size by a block
 	cached := func() uint64 {
 		for range 3 {
 			s := db.NewSnapshot()
@@ -43,10 +44,11 @@ func TestCacheIsResized(t *testing.T) {
 		}
 		return db.Metrics().CacheBytes
 	}
-	require.LessOrEqual(t, cached(), uint64(2<<20))
+	require.Eventually(t, func() bool { return cached() > 1<<20 }, waitLimit, waitTick)
+	require.LessOrEqual(t, cached(), small)
 	db.ResizeCache(32 << 20)
 	require.Greater(t, cached(), uint64(7<<20), "all eight megabytes")
 	db.ResizeCache(2 << 20)
-	require.LessOrEqual(t, db.Metrics().CacheBytes, uint64(2<<20))
+	require.LessOrEqual(t, db.Metrics().CacheBytes, small)
 	require.NoError(t, db.Close())
 }

@@ -186,6 +186,7 @@ func (o Options) pebble(d *DB) *pebble.Options {
 			CompactionBegin: d.compacting, CompactionEnd: d.compacted,
 			BlobFileRewriteBegin: d.rewriting, BlobFileRewriteEnd: d.rewritten,
 			ManifestCreated: d.manifestCreated,
+			WALCreated:      func(pebble.WALCreateInfo) { d.reclaim.soon() }, // with it comes a new memtable
 			FlushEnd: func(info pebble.FlushInfo) {
 				d.flushed(info)
 				d.unflushed.drop(&info)

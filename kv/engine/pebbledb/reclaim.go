@@ -59,6 +59,8 @@ type reclaimer struct {
 	// surveyed is the duration of the last estimate.
 	surveyed time.Duration
 	tooLarge tooLarge
+	// exempt is the size by which exemptMemTables has enlarged the cache.
+	exempt int
 }
 
 // tooLarge describes the last compaction that found no room. Each attempt writes until the disk is full, so
@@ -123,6 +125,7 @@ func (d *DB) startReclaimer() {
 		defer close(r.done)
 		var due <-chan time.Time
 		for wake := r.wake; ; {
+			d.exemptMemTables()
 			select {
 			case <-wake:
 				wake, due = nil, time.After(max(reclaimDelay, surveyShare*r.surveyed))
