@@ -28,7 +28,7 @@ const (
 )
 
 // Pool limits the goroutines that wait for a store's disk. Its zero value is ready, and it is safe for
-// concurrent use.
+// concurrent use. Its owner must close it.
 //
 // A goroutine that gets no place keeps its work, and waits for the disk with it. That slows its client down,
 // and no other. Each keyspace with readers may have an equal share of the places, and one more share stays
@@ -40,6 +40,8 @@ type Pool struct {
 	// watched is the length of watches. alerted is set while a call of inspect has not begun.
 	watched atomic.Int64
 	alerted atomic.Bool
+
+	goroutines goroutines
 
 	mu      sync.Mutex
 	watches []*Watch

@@ -81,6 +81,7 @@ func TestPrefetchLoadsAWindowAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const keys, latency = 10 * window, time.Millisecond
 		var p Pool
+		defer p.Close()
 		var cached [keys]chan struct{}
 		read := func(int) {
 			p.BeginRead(1)

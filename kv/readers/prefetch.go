@@ -41,7 +41,7 @@ func (f *Prefetcher) loadNext() {
 	pool := f.watch.pool
 	for i := f.at + 1; i < min(f.at+1+window, f.keys) && pool.take(f.owner); i++ {
 		f.loaded = i + 1
-		f.loading.Go(func() {
+		pool.Go(&f.loading, func() {
 			defer pool.free(f.owner)
 			f.load(i)
 		})

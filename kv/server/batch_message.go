@@ -44,7 +44,7 @@ func (st *stream) perform(short *request.Sequence) error {
 func (st *stream) execute(ctx context.Context, s *request.Sequence, takeOver func()) (finish func()) {
 	watch := st.server.deps.Disk.Readers.Watch(func() {
 		finish = s.Leave()
-		st.work.Go(takeOver)
+		st.server.deps.Disk.Readers.Go(st.work, takeOver)
 	})
 	defer watch.Close()
 	s.Execute(ctx, st.server.now(), watch)

@@ -152,7 +152,7 @@ func (st *stream) readNow(at *pointProgress) error {
 	watch := st.server.deps.Disk.Readers.Watch(func() {
 		st.answerReads(&l.results) // their values are in this goroutine's buffer
 		at.hold.Add()
-		st.work.Go(func() { st.receiveAfter(st.readPoints(at)) })
+		st.server.deps.Disk.Readers.Go(st.work, func() { st.receiveAfter(st.readPoints(at)) })
 	})
 	defer watch.Close()
 	for used := 0; at.next < len(l.points); {
