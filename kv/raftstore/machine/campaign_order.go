@@ -22,7 +22,7 @@ import (
 // Safety depends on none of this. Raft neither campaigns nor votes while it holds its vote (R11), and a
 // pre-vote that is ignored changes nothing.
 
-// maxEarlyCampaigns limits the pre-votes that a machine starts or repeats in a tick before their timeouts.
+// maxEarlyCampaigns limits the pre-votes that a store starts or repeats in a tick before their timeouts.
 // Otherwise the failure of a store with very many regions would overflow the queues of messages.
 const maxEarlyCampaigns = 512
 
@@ -63,7 +63,7 @@ func (n *neighbours) orderCampaign(p *peer) {
 // campaignEarly follows a peer's tick. It starts or repeats the pre-vote of a first voter whose leader's
 // store is down. Without pre-votes, a campaign that comes too early would waste a term and a timeout.
 func (n *neighbours) campaignEarly(p *peer) {
-	if !n.cfg.PreVote || n.earlyCampaigns >= maxEarlyCampaigns {
+	if !n.cfg.PreVote || n.earlyCampaigns >= n.cfg.shareOf(maxEarlyCampaigns) {
 		return
 	}
 	timeout, state := uint64(n.cfg.ElectionTicks), p.node.Raft.State

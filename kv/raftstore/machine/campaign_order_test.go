@@ -121,7 +121,7 @@ func TestEarlyCampaignsHaveALimit(t *testing.T) {
 	}
 	first.run(storeSilent{leader})
 	p := first.raft.peers.find(1)
-	first.raft.stores.earlyCampaigns = maxEarlyCampaigns
+	first.raft.stores.earlyCampaigns, first.raft.cfg.Workers = maxEarlyCampaigns/4, 4
 	first.raft.stores.campaignEarly(p)
 	require.NotNil(t, p.leader())
 	require.Equal(t, 1, ticksUntilCampaign(first), "each tick has its own limit")

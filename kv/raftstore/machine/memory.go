@@ -15,13 +15,13 @@ import (
 // wait for the log writer or the apply machine, whose queues refer to them, and those that a slow follower
 // may need. The machines share the budget: with a fixed part for each, a hot region could use only that part.
 //
-// A peer without work for an election timeout keeps no entry that is also on disk. If the budget is exceeded,
-// the other peers release such entries too, in the order in which they began to hold some, and followers then
-// read them from disk. Unapplied entries cannot be released. So while the budget is exceeded, a peer that has
-// committed entries to apply accepts no new ones, and the leader sends them again. A peer that has applied
-// everything that it knows to be committed accepts more. Otherwise there could be deadlocks: a new leader
-// commits its predecessor's entries only together with one of its own, and a region may wait until another
-// one has applied a merge.
+// A peer without work for an election timeout keeps no entry that is also on disk. If the budget is nearly
+// used up, the other peers release such entries too, in the order in which they began to hold some, and
+// followers then read them from disk. Unapplied entries cannot be released. So while the budget is exceeded,
+// a peer that has committed entries to apply accepts no new ones, and the leader sends them again. A peer
+// that has applied everything that it knows to be committed accepts more. Otherwise there could be deadlocks:
+// a new leader commits its predecessor's entries only together with one of its own, and a region may wait
+// until another one has applied a merge.
 //
 // A leader's proposals are not limited here. The router limits the writes that wait for an answer.
 type entryMemory struct {
@@ -69,9 +69,12 @@ func (em *entryMemory) overBudget() bool {
 	return em.cfg.Raft.MaxMemory > 0 && em.total.Load() > em.cfg.Raft.MaxMemory
 }
 
-// evict releases entries that are also on disk, until the budget is kept or no more can be released.
+// evict releases entries that are also on disk, until an eighth of the budget is free or no more can be
+// released. Without that room, each round of one machine would exceed the budget for a moment, and the
+// followers of the other machines would drop their appends meanwhile.
 func (em *entryMemory) evict() {
-	for n := len(em.holders); n > 0 && em.overBudget(); n-- {
+	most := em.cfg.Raft.MaxMemory - em.cfg.Raft.MaxMemory/8
+	for n := len(em.holders); n > 0 && most > 0 && em.total.Load() > most; n-- {
 		p := em.holders[0]
 		em.holders[0] = nil
 		em.holders = em.holders[1:]

@@ -11,7 +11,7 @@ type FindLagging struct{ Tell func(regions []uint64) }
 
 func (FindLagging) IsMail() {}
 
-// maxCatchUpRequests limits the requests for one FindLagging, which could fill the transport's queues.
+// maxCatchUpRequests limits a store's requests for one FindLagging, which could fill the transport's queues.
 const maxCatchUpRequests = 512
 
 func (rd *reader) handleFindLagging(mail FindLagging) {
@@ -21,7 +21,7 @@ func (rd *reader) handleFindLagging(mail FindLagging) {
 			continue
 		}
 		lagging = append(lagging, p.regionID)
-		if len(lagging) <= maxCatchUpRequests && !p.reads.busy() {
+		if len(lagging) <= rd.cfg.shareOf(maxCatchUpRequests) && !p.reads.busy() {
 			rd.handleRead(&ReadRequest{
 				RegionID: p.regionID, Version: p.region.RegionEpoch.Version, Replica: true, Grant: func(ReadGrant, error) {},
 			})
