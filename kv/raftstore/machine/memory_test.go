@@ -118,3 +118,15 @@ func TestMachinesShareTheMemoryBudget(t *testing.T) {
 	start()
 	require.True(t, first.memory.overBudget())
 }
+
+func TestEvictionLeavesRoomForOtherMachines(t *testing.T) {
+	g := newRig(t, threeRegion())
+	g.lead()
+	g.run(g.put("a", 1, func(error) {}))
+	g.tick()
+	held := g.raft.EntryBytes()
+	require.NotZero(t, held)
+	g.raft.cfg.Raft.MaxMemory = held
+	g.raft.memory.evict()
+	require.Less(t, g.raft.EntryBytes(), held)
+}
