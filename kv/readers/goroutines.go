@@ -9,6 +9,8 @@ type goroutines struct {
 	// idle has a channel for each goroutine that waits for work. The last one has worked most recently.
 	idle   []chan func()
 	closed bool
+	// running counts the goroutines that have begun before Close.
+	running sync.WaitGroup
 }
 
 // Go is owner.Go on a goroutine of the pool.
@@ -20,9 +22,11 @@ func (p *Pool) Go(owner *sync.WaitGroup, work func()) {
 	})
 }
 
-// Close ends the idle goroutines. Later calls of Go still run their work.
+// Close ends the pool's goroutines, and waits for them. A later call of Go runs its work on a new goroutine,
+// which ends with that work.
 func (p *Pool) Close() {
 	g := &p.goroutines
+	defer g.running.Wait()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, next := range g.idle {
@@ -39,7 +43,11 @@ func (g *goroutines) start(work func()) {
 		g.idle = g.idle[:last]
 		return
 	}
-	go g.run(work)
+	if g.closed {
+		go work()
+	} else {
+		g.running.Go(func() { g.run(work) })
+	}
 }
 
 func (g *goroutines) run(work func()) {
