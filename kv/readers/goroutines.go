@@ -2,8 +2,8 @@ package readers
 
 import "sync"
 
-// goroutines keeps the goroutines that have ended their work. A search in the engine needs a deep stack, and
-// a new goroutine spends a seventh of a cold read on growing its own.
+// goroutines keeps the goroutines that have ended their work. A search in the engine needs a deep stack,
+// which a new goroutine would have to grow for each read.
 type goroutines struct {
 	mu sync.Mutex
 	// idle has a channel for each goroutine that waits for work. The last one has worked most recently.

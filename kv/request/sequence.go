@@ -25,7 +25,7 @@ type Sequence struct {
 	executed, size int
 }
 
-// Watch is told of the execution of each command.
+// Watch observes the execution of each command.
 type Watch interface {
 	Begin(owner keyspace.Space)
 	// End reports whether the shell has called Sequence.Leave since Begin.

@@ -12,7 +12,7 @@ import (
 // Disk is what a server needs to let its reads overlap. Without it, a request that waits for the disk delays
 // the other requests of its stream.
 type Disk struct {
-	// Readers is told of the data engine's reads of files.
+	// Readers observes the data engine's reads of files.
 	Readers *readers.Pool
 	// Engine is the data engine, into whose cache the server prefetches keys.
 	Engine engine.Engine

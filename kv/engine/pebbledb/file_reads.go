@@ -6,7 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// FileReads is told when a read misses the cache of table blocks, and so may wait for the disk. Its methods
+// FileReads observes the reads that miss the cache of table blocks, and so may wait for the disk. Its methods
 // run on the goroutine that reads, and must not block.
 type FileReads interface {
 	BeginRead(bytes int)

@@ -48,7 +48,7 @@ type Options struct {
 	MayCompact func() bool
 	// MayReclaim replaces MayCompact for compactions that free space; see room.go. It may be nil.
 	MayReclaim func() bool
-	// FileReads is told of the reads that may wait for the disk, except those of compactions. It may be nil.
+	// FileReads observes the reads that may wait for the disk, except sequential ones. It may be nil.
 	FileReads FileReads
 
 	// BlockCacheBytes limits the cache of table blocks. The default is 128 MiB. The frequently read data must

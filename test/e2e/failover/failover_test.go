@@ -29,8 +29,8 @@ import (
 
 const (
 	clients = 8
-	// patience is the timeout of one client request; it is longer than any failover.
-	patience = 2 * time.Minute
+	// requestTimeout is the timeout of one client request; it is longer than any failover.
+	requestTimeout = 2 * time.Minute
 	// pace is the interval of each client's requests: short enough to detect a value that decreases, long enough
 	// to keep all answers in memory.
 	pace     = 5 * time.Millisecond
@@ -121,7 +121,7 @@ func (f *figures) ask(ctx context.Context, i int, kv *tikv.KVStore, stores *clie
 		case <-tick.C:
 		}
 		began := time.Now()
-		limited, cancel := context.WithTimeout(context.Background(), patience)
+		limited, cancel := context.WithTimeout(context.Background(), requestTimeout)
 		if n%idEvery == 0 {
 			floor := f.floor(&f.lastID)
 			id, err := stores.AllocID(limited)
@@ -145,7 +145,7 @@ func (f *figures) ask(ctx context.Context, i int, kv *tikv.KVStore, stores *clie
 }
 
 func timestamp(ctx context.Context, kv *tikv.KVStore) (uint64, error) {
-	return kv.GetTimestampWithRetry(tikv.NewBackoffer(ctx, int(patience.Milliseconds())), oracle.GlobalTxnScope)
+	return kv.GetTimestampWithRetry(tikv.NewBackoffer(ctx, int(requestTimeout.Milliseconds())), oracle.GlobalTxnScope)
 }
 
 // startClients runs the clients until stop.
@@ -157,7 +157,7 @@ func startClients(t *testing.T, urls []string) (f *figures, stop func()) {
 	var running sync.WaitGroup
 	var closers []func()
 	for i := range clients {
-		setup, end := context.WithTimeout(context.Background(), patience)
+		setup, end := context.WithTimeout(context.Background(), requestTimeout)
 		pdClient, err := pd.NewClientWithContext(context.Background(), urls, pd.SecurityOption{})
 		require.NoError(t, err)
 		kv, err := tikv.NewKVStore(fmt.Sprint(i), pdClient, tikv.NewMockSafePointKV(), tikv.NewRPCClient())
@@ -185,7 +185,7 @@ func startClients(t *testing.T, urls []string) (f *figures, stop func()) {
 // are killed or frozen, while every member's clock steps by up to an hour in either direction.
 func TestTimestampsAndIDsIncreaseOverFailovers(t *testing.T) {
 	g := startGroup(t)
-	require.Eventually(t, g.whole, patience, poll)
+	require.Eventually(t, g.whole, requestTimeout, poll)
 	f, stop := startClients(t, g.urls())
 	rnd := rand.New(rand.NewPCG(1, 2))
 	gaps := map[string][]time.Duration{}
@@ -220,14 +220,14 @@ func TestTimestampsAndIDsIncreaseOverFailovers(t *testing.T) {
 func (g *group) ready(f *figures, rnd *rand.Rand) (leader *member) {
 	g.t.Helper()
 	at := f.counts()
-	require.Eventually(g.t, func() bool { return g.whole() && f.movedOn(at, progress) }, patience, poll)
+	require.Eventually(g.t, func() bool { return g.whole() && f.movedOn(at, progress) }, requestTimeout, poll)
 	for _, m := range g.members {
 		m.stepTo(time.Duration(rnd.Int64N(int64(2*time.Hour))) - time.Hour)
 	}
 	at = f.counts()
-	require.Eventually(g.t, func() bool { return f.movedOn(at, progress) }, patience, poll)
+	require.Eventually(g.t, func() bool { return f.movedOn(at, progress) }, requestTimeout, poll)
 	f.requireNothingWrong(g.t)
-	require.Eventually(g.t, func() bool { leader = g.leader(); return leader != nil }, patience, poll)
+	require.Eventually(g.t, func() bool { leader = g.leader(); return leader != nil }, requestTimeout, poll)
 	return leader
 }
 
@@ -235,9 +235,9 @@ func (g *group) ready(f *figures, rnd *rand.Rand) (leader *member) {
 func (g *group) wait(f *figures, not *member) time.Duration {
 	g.t.Helper()
 	began := time.Now()
-	require.Eventually(g.t, func() bool { l := g.leader(); return l != nil && l != not }, patience, poll)
+	require.Eventually(g.t, func() bool { l := g.leader(); return l != nil && l != not }, requestTimeout, poll)
 	at := f.counts()
-	require.Eventually(g.t, func() bool { return f.movedOn(at, 1) }, patience, poll)
+	require.Eventually(g.t, func() bool { return f.movedOn(at, 1) }, requestTimeout, poll)
 	return time.Since(began)
 }
 

@@ -104,13 +104,13 @@ func (l *lightLoad) awaitRecovery(t *testing.T, c *process.Cluster) {
 		require.Eventually(t, func() bool {
 			_, status := c.Request(http.MethodGet, "http://"+c.Status[i]+"/ready", "")
 			return status == http.StatusOK
-		}, patience, 10*poll)
+		}, requestTimeout, 10*poll)
 	}
 	c.WaitWhole()
 	require.Eventually(t, func() bool {
 		_, leaders := mostLeading(c)
 		return leaders > 0 && leaders <= l.regions*2/5+1
-	}, patience, 10*poll, "the leaders are balanced")
+	}, requestTimeout, 10*poll, "the leaders are balanced")
 }
 
 const (
@@ -147,7 +147,7 @@ func newLightLoad(t *testing.T, c *process.Cluster, regions int) *lightLoad {
 		slices.Reverse(some)
 		want := len(c.Regions()) + len(some)
 		c.Split(some...)
-		require.Eventually(t, func() bool { return len(c.Regions()) == want }, patience, 10*poll)
+		require.Eventually(t, func() bool { return len(c.Regions()) == want }, requestTimeout, 10*poll)
 	}
 	c.WaitSettled()
 	l := &lightLoad{db: db, regions: regions}

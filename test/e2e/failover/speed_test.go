@@ -23,7 +23,7 @@ func leaderOf(t *testing.T, c *process.Cluster) *process.Process {
 	var leader api.Member
 	require.Eventually(t, func() bool {
 		return c.AllSchedulersUp() && c.Get("http://"+c.Endpoints()[0]+api.Prefix+"/leader", &leader)
-	}, patience, poll)
+	}, requestTimeout, poll)
 	return c.Schedulers[slices.Index(c.Endpoints(), strings.TrimPrefix(leader.ClientURLs[0], "http://"))]
 }
 
@@ -39,7 +39,7 @@ func TestTimeToTheNextTimestampAfterAKill(t *testing.T) {
 	for range kills {
 		leaderOf(t, c)
 		at := f.counts() // the clients' connections to the restarted scheduler need time to end their backoff
-		require.Eventually(t, func() bool { return f.movedOn(at, int64(3*time.Second/pace)) }, patience, poll)
+		require.Eventually(t, func() bool { return f.movedOn(at, int64(3*time.Second/pace)) }, requestTimeout, poll)
 		leader := leaderOf(t, c)
 		killed := time.Now()
 		leader.Kill()
