@@ -64,24 +64,29 @@ func startCluster(t *testing.T) *cluster {
 	return c
 }
 
-// freeOffset finds an offset at which the ports of a playground are free.
+// freeOffset finds an offset at which all ports of a playground are free, also those of added stores. They lie
+// below the ports of rpc.FreeAddresses and of outgoing connections, which other tests take at any time.
 func freeOffset(t *testing.T) string {
-	for offset := 1000 + os.Getpid()%500*20; offset < 40000; offset += 1013 {
-		free := true
-		for _, port := range []int{2379, 2380, 8379, 20160, 20161, 20162, 20180, 20181, 20182} {
-			l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port+offset))
-			if err != nil {
-				free = false
-				break
-			}
-			require.NoError(t, l.Close())
-		}
-		if free {
+	const first, width, count = 300, 40, 13
+	for i := range count {
+		offset := first + (os.Getpid()+i)%count*width
+		if areFree(2379+offset, 6) && areFree(8379+offset, 1) && areFree(20160+offset, width) {
 			return strconv.Itoa(offset)
 		}
 	}
 	t.Fatal("no free ports")
 	return ""
+}
+
+func areFree(first, n int) bool {
+	for port := first; port < first+n; port++ {
+		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
+		if err != nil {
+			return false
+		}
+		_ = l.Close() // it has accepted nothing
+	}
+	return true
 }
 
 // run runs a command of shoal with the cluster.
