@@ -13,25 +13,31 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 )
 
-// reporter sends the leaders' reports to the scheduler. It has its own worker, because the estimate of a
-// region's size may read the disk.
+// reporter sends the leaders' reports to the scheduler.
+//
+// A new leader does not know its region's size, and an estimate reads the disk. After the failure of a store,
+// thousands of regions need one. So each step makes only one estimate, and other reports overtake the
+// heartbeats that wait for theirs.
 type reporter struct {
 	s       *Store
 	reports []machine.SchedulerCall
+	// unsized has the last heartbeat of each region in line, or nil if a later one with a size was sent.
+	unsized map[uint64]*machine.RegionHeartbeat
+	line    []uint64
 }
 
-func (w *reporter) waiting() bool { return w.s.reports.waiting() }
+func newReporter(s *Store) *reporter {
+	return &reporter{s: s, unsized: make(map[uint64]*machine.RegionHeartbeat)}
+}
+
+func (w *reporter) waiting() bool { return len(w.line) > 0 || w.s.reports.waiting() }
 
 func (w *reporter) step() bool {
 	w.reports = w.s.reports.take(w.reports)
 	for _, one := range w.reports {
 		switch call := one.(type) {
 		case machine.RegionHeartbeat:
-			hb := w.s.heartbeat(&call)
-			w.s.opts.Metrics.beats.WithLabelValues("region").Inc()
-			w.s.opts.Metrics.orders.WithLabelValues("send").Inc()
-			w.s.opts.Metrics.regionSize.Observe(float64(hb.ApproximateSize))
-			w.s.opts.Scheduler.RegionHeartbeat(hb)
+			w.handleHeartbeat(&call)
 		case machine.AskSplit:
 			w.s.requestSplit(call)
 		case machine.ReportSplit:
@@ -40,7 +46,39 @@ func (w *reporter) step() bool {
 			panic(errors.Errorf("raftstore: the scheduler cannot be told a %T", one))
 		}
 	}
+	if len(w.line) > 0 {
+		r := w.unsized[w.line[0]]
+		delete(w.unsized, w.line[0])
+		if w.line = w.line[1:]; r != nil {
+			w.send(r)
+		}
+	}
 	return true
+}
+
+// handleHeartbeat replaces the region's waiting heartbeat, which must not reach the scheduler after this one.
+func (w *reporter) handleHeartbeat(r *machine.RegionHeartbeat) {
+	id := r.Region.Id
+	_, inLine := w.unsized[id]
+	if r.Known {
+		if inLine {
+			w.unsized[id] = nil
+		}
+		w.send(r)
+		return
+	}
+	if !inLine {
+		w.line = append(w.line, id)
+	}
+	w.unsized[id] = r
+}
+
+func (w *reporter) send(r *machine.RegionHeartbeat) {
+	hb, metrics := w.s.heartbeat(r), w.s.opts.Metrics
+	metrics.beats.WithLabelValues("region").Inc()
+	metrics.orders.WithLabelValues("send").Inc()
+	metrics.regionSize.Observe(float64(hb.ApproximateSize))
+	w.s.opts.Scheduler.RegionHeartbeat(hb)
 }
 
 func (s *Store) heartbeat(r *machine.RegionHeartbeat) *pdpb.RegionHeartbeatRequest {

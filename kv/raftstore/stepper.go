@@ -57,7 +57,7 @@ func NewStepper(s *Store) *Stepper {
 	add(QuickJobs, &jobWorker{s: s, queue: s.quick})
 	add(SnapshotJobs, &jobWorker{s: s, queue: s.snapshots})
 	add(ScanTasks, &jobWorker{s: s, queue: s.scans})
-	add(Reporter, &reporter{s: s})
+	add(Reporter, newReporter(s))
 	add(HashTasks, &jobWorker{s: s, queue: s.background, counts: s.counts})
 	return p
 }
