@@ -107,10 +107,10 @@ func (l *lightLoad) awaitRecovery(t *testing.T, c *process.Cluster) {
 		}, requestTimeout, 10*poll)
 	}
 	c.WaitWhole()
-	require.Eventually(t, func() bool {
+	require.Eventually(t, func() bool { // a store that has hung repeatedly gets no leaders for minutes
 		_, leaders := mostLeading(c)
 		return leaders > 0 && leaders <= l.regions*2/5+1
-	}, requestTimeout, 10*poll, "the leaders are balanced")
+	}, 10*requestTimeout, 10*poll, "the leaders are balanced")
 }
 
 const (
@@ -226,7 +226,7 @@ func (l *lightLoad) add(ctx context.Context) error {
 // checkSum checks that each transaction has counted exactly once.
 func (l *lightLoad) checkSum(t *testing.T) {
 	sum := 0
-	for row, err := range l.db.Scan(t.Context(), shoal.Range{}) {
+	for row, err := range l.db.Scan(t.Context(), shoal.Range{End: loadKey(loadKeys)}) {
 		require.NoError(t, err)
 		sum += number(t, string(row.Value))
 	}

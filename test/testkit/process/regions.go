@@ -47,7 +47,8 @@ func (c *Cluster) Regions() []Region {
 
 // RegionStatus is a store's report on its replica of a region.
 type RegionStatus struct {
-	IsLeader bool `json:"is_leader"`
+	IsLeader bool   `json:"is_leader"`
+	Term     uint64 `json:"term"`
 	Log      struct {
 		Applied   uint64 `json:"applied"`
 		Truncated uint64 `json:"truncated"`
