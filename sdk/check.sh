@@ -10,9 +10,9 @@ check_python() {
 	[ -x "$bin/pip" ] || "${PYTHON:-python3}" -m venv "$out/venv"
 	cd sdk/python
 	"$bin/pip" install -q --disable-pip-version-check --no-compile -r requirements-dev.txt
-	"$bin/ruff" check -q --no-cache
-	"$bin/ruff" format -q --no-cache --diff
-	"$bin/mypy" --no-error-summary --cache-dir "$out/mypy"
+	"$bin/ruff" check -q --no-cache . ../../tools/bench/shop
+	"$bin/ruff" format -q --no-cache --diff . ../../tools/bench/shop
+	"$bin/mypy" --no-error-summary --cache-dir "$out/mypy" src tests ../../tools/bench/shop/shop.py
 }
 
 check_typescript() {

@@ -7,7 +7,7 @@
 #   shop           an application's twelve loads beside PostgreSQL and MongoDB, or beside another build; 20 minutes;
 #                  FLAGS=--help explains it
 #   cold           three of these loads beside PostgreSQL, on data of ten times the cache, with 1 ms added to each read
-#                  of the disk; seven minutes
+#                  of the disk; seven minutes; FLAGS="python python-cached" compares it with cached data instead
 #   shares         how many cores a store can use: the shares of its busiest goroutine and lock; three minutes;
 #                  FLAGS=--help explains it
 #   regions        writes and transactions in many regions, with raft's work for each; FLAGS="--baseline FILE"
@@ -16,6 +16,7 @@
 #   failover       the longest wait of any call of package shoal when a process fails; 30 minutes; the environment may set
 #                  FAULTS="store-killed store-hangs scheduler-killed scheduler-hangs", TRIALS=10, REGIONS="6 1100", and
 #                  SHOAL_BIN, which names other servers for this tree's client
+#   soak           memory, goroutines and files of the servers during a steady load with faults; two hours
 #   aged           scans of keys with 50 versions, and what they cost the writers of those keys; FLAGS="--baseline FILE"
 #   network        the round trips in a row of each operation, and the rate of a snapshot for a distant store
 #   capped         stores with a CPU quota: what more stores add, the balance of load, and the p99 during a repair;
@@ -62,6 +63,7 @@ failover)
 	SHOAL_BIN=$(realpath -e "${SHOAL_BIN:-bin/shoal}") SHOAL_TEST_SIZE=full \
 		go test -vet=off -tags badger,e2e -count=1 -timeout 0 -v -run TestFailoverOfPackageShoal "$@" ./test/e2e/failover
 	;;
+soak) make -s test-long NAME=TestSoak FLAGS="$*" ;;
 capped)
 	go build -o bin/zipfgets ./tools/bench/zipfgets
 	tools/bench/capped.sh "$@"

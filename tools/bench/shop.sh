@@ -8,6 +8,9 @@
 #
 # For data that is larger than the memory, it may set the CUSTOMERS (300000), the CACHE of each store and each PostgreSQL
 # server in MiB, and a DELAY such as 1ms for each of their reads of a file.
+#
+# The system python is Shoal through one gateway, with the gets and transfers of shop.py. PYTHON must have the
+# dependencies of Shoal's client. python-cached is the same without CACHE and DELAY.
 set -euo pipefail
 export LC_ALL=C
 [[ ${1:-} != -* ]] || { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
@@ -34,8 +37,8 @@ build_shop() {
 
 # start_shop NAME CLIENT [FLAG...] starts a playground, and cuts each of the eight tables into eight regions.
 start_shop() {
-	echo "${CACHE:+storage.block-cache.capacity = '${CACHE}MiB'}" >"$work/store.toml"
-	start_shoal "$1" --kv.config "$work/store.toml" "${@:3}"
+	echo "${CACHE:+storage.block-cache.capacity = '${CACHE}MiB'}" >"$work/$1.toml"
+	start_shoal "$1" --kv.config "$work/$1.toml" "${@:3}"
 	await_stores "$1" 3
 	ctl "$1" kv put --txn a 1 >/dev/null
 	retry has_even_stores "$1"
@@ -59,10 +62,13 @@ start_mongodb() {
 	command[mongodb]="$work/shop mongodb ${members#,}"
 }
 
+shop_in_python() { PYTHONPATH=sdk/python/src "${PYTHON:-python3}" "$here/shop/shop.py" "$@"; }
+
 # shop NAME ACTION [FLAG...] calls the loads of a system.
 shop() {
 	local words
 	read -ra words <<<"${command[$1]}"
+	[[ $1 != python* || $2 != */* ]] || words=(shop_in_python "${url[$1]}")
 	"${words[0]}" -servers "${servers[$1]}" -customers "${CUSTOMERS:-300000}" "${@:3}" "${words[@]:1}" "$2"
 }
 
@@ -75,6 +81,12 @@ for system; do
 	shoal)
 		# shellcheck disable=SC2086 # these are several flags
 		start_shop shoal "$work/shop" ${SHOAL_FLAGS:-}
+		;;
+	python) start_shop python "$work/shop" ;;
+	python-cached)
+		slow=("${launcher[@]}") launcher=()
+		CACHE='' start_shop python-cached "$work/shop"
+		launcher=("${slow[@]}")
 		;;
 	postgresql)
 		start_postgres 0
@@ -111,7 +123,7 @@ jq -rs '
 			| {$load, $system, rate: median(.rate), p50: median(.p50_ms), p99: median(.p99_ms), cpu: median(.cpu_us)}]
 		| .[0].rate as $first | .[] | .ratio = $first / .rate]
 	| ["load/clients", "system", "a second", "p50 ms", "p99 ms", "CPU us", "ratio"],
-		(.[] | [.load, .system, (.rate | round), (.p50, .p99 | hundredths), (.cpu | round), (.ratio | hundredths)]),
+		(.[] | [.load, .system, (.rate | round), (.p50, .p99 | hundredths), (.cpu | values | round) // "-", (.ratio | hundredths)]),
 		($systems[1:][] as $system | map(select(.system == $system).ratio | log)
 			| ["geometric mean", $system, "-", "-", "-", "-", (add / length | exp | hundredths)])
 	| @tsv' "$work/runs" --args "${names[@]}" | column -ts$'\t'
