@@ -1,10 +1,12 @@
 package kvclient
 
 import (
+	"context"
 	"net/http"
 	"net/http/httptest"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -36,4 +38,22 @@ func TestTheMarkOfLeasesOutlastsAChangeOfTheScheduler(t *testing.T) {
 	_, err = s.Mark(t.Context(), 3, 4)
 	require.Equal(t, errcode.Unsupported, errcode.Of(err))
 	require.EqualValues(t, 4, requests.Load(), "a refusal is not repeated")
+}
+
+// The deadline is shorter than the HTTP client's own timeout.
+func TestTheMarkOfLeasesOutlastsASchedulerThatHangs(t *testing.T) {
+	var requests atomic.Int32
+	scheduler := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if requests.Add(1) == 1 {
+			<-r.Context().Done()
+		}
+		_, _ = w.Write([]byte("{}"))
+	}))
+	defer scheduler.Close()
+	pd, err := pdapi.New(scheduler.Listener.Addr().String())
+	require.NoError(t, err)
+	ctx, cancel := context.WithTimeout(t.Context(), 4900*time.Millisecond)
+	defer cancel()
+	_, err = (&leaseStore{pd: pd}).Mark(ctx, 1, 2)
+	require.NoError(t, err)
 }

@@ -167,15 +167,26 @@ func (s *leaseStore) Mark(ctx context.Context, since, now uint64) (lease.Mark, e
 	return m, err
 }
 
-// markAgain is the pause before a request for the mark is repeated.
-const markAgain = 100 * time.Millisecond
+const (
+	// markAgain is the pause before a request for the mark is repeated.
+	markAgain = 100 * time.Millisecond
+	// markTimeout ends a request at a scheduler that hangs. It grows by half each time, for slow links.
+	markTimeout = time.Second
+)
 
 // useLeases requests the mark until a scheduler answers. Otherwise a change of the leading scheduler would
 // fail the calls with a lease or a TTL, although all other calls outlast it. A repetition does no harm, even
 // after a lost answer.
 func (s *leaseStore) useLeases(ctx context.Context) (api.LeaseUse, error) {
-	for {
-		use, err := s.pd.UseLeases(ctx, s.keyspace)
+	for timeout := markTimeout; ; {
+		attempt, cancel := context.WithTimeout(ctx, timeout)
+		use, err := s.pd.UseLeases(attempt, s.keyspace)
+		late := err != nil && attempt.Err() != nil && ctx.Err() == nil
+		cancel()
+		if late {
+			timeout += timeout / 2
+			continue
+		}
 		if refused, ok := stderrors.AsType[*pdapi.Error](err); ok &&
 			(refused.Code == http.StatusBadRequest || refused.Code == http.StatusNotFound) {
 			return use, errcode.Errorf(errcode.Unsupported, "%v", err)
