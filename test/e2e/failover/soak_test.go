@@ -32,7 +32,9 @@ var soakTime = flag.Duration("soak", 2*time.Hour, "how long TestSoak runs")
 const (
 	// soakLimit is each store's memory-usage-limit in MiB. The documents are larger than a third of it, which is
 	// the cache.
-	soakLimit                  = 512
+	soakLimit = 512
+	// programPages are the MiB of the executable file. They are resident, but the limit does not count them.
+	programPages               = 64
 	documents, documentSize    = 100_000, 2 << 10
 	soakInterval, faultEvery   = 100 * time.Millisecond, time.Minute
 	faultLasts, callsOfOneKind = 10 * time.Second, 5
@@ -66,7 +68,8 @@ func TestSoak(t *testing.T) {
 	fmt.Printf("%d transfers; the longest call took %v\n", s.committed, s.longest.Round(time.Millisecond))
 	requireLevel(t, samples)
 	for _, store := range c.Stores {
-		assert.Less(t, store.PeakMemory()>>20, soakLimit, "the most resident memory of a store, in MiB")
+		fmt.Printf("a store has had at most %d MiB resident\n", store.PeakMemory()>>20)
+		assert.Less(t, store.PeakMemory()>>20, soakLimit+programPages)
 	}
 	assert.Empty(t, s.failures)
 	s.checkSum(t)
