@@ -19,6 +19,7 @@ type collector struct {
 // addMoves begins the batch with live data of the oldest segment, up to about budget bytes. It must run
 // before the updates, because it repeats the present content of the index.
 func (l *Log) addMoves(budget int) error {
+	l.loadAhead()
 	if !l.segments.wasteful(l.index.bytes) {
 		return nil
 	}
@@ -28,6 +29,7 @@ func (l *Log) addMoves(budget int) error {
 // moveOldest is addMoves, however little the log wastes.
 func (l *Log) moveOldest(budget int) error {
 	c, oldest, begun := &l.collect, l.segments.live[0], len(l.batch)
+	l.beginLoad(oldest)
 	if len(c.regions) == 0 {
 		c.regions = slices.Sorted(maps.Keys(l.index.groups))
 		l.moveRecords(oldest)
@@ -94,5 +96,5 @@ func (l *Log) copyEntry(seg *segment, p place) error {
 	l.batch = binary.LittleEndian.AppendUint32(l.batch, p.checksum)
 	at := len(l.batch)
 	l.batch = extend(l.batch, int(p.length))
-	return readPlace(seg, p, l.batch[at:])
+	return seg.copyStored(p, l.batch[at:])
 }

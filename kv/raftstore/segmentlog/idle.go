@@ -87,6 +87,9 @@ func (l *Log) collectStep(room uint64) (wrote bool, err error) {
 			return false, errors.Annotate(l.fault, "collect the raft log")
 		}
 	case len(s.freed) == 0 || !s.dirty && s.freed[0].seq < s.named: // or a reader still uses the segment
+		for _, seg := range s.live {
+			seg.survivors = nil // an idle log needs no memory for them
+		}
 		l.measure()
 		return false, nil
 	}
@@ -132,12 +135,20 @@ func (s *segments) dropLargeSpare() {
 
 // bytesIn returns the size of the live entries in a segment.
 func (x *index) bytesIn(seg *segment) (size uint64) {
-	for _, g := range x.groups { // order-free: a sum
+	for _, p := range x.placesIn(seg) {
+		size += uint64(p.length)
+	}
+	return size
+}
+
+// placesIn returns the places of the live entries in a segment, in any order.
+func (x *index) placesIn(seg *segment) (places []place) {
+	for _, g := range x.groups { // order-free: the callers sort or add them
 		for _, p := range g.entries {
-			if uint64(p.seq) == seg.seq {
-				size += uint64(p.length)
+			if uint64(p.seq) == seg.seq && p.length > 0 {
+				places = append(places, p)
 			}
 		}
 	}
-	return size
+	return places
 }

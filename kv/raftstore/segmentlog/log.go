@@ -51,7 +51,7 @@ type Options struct {
 	FS FS
 	// SegmentBytes is the size of the largest segments, a multiple of 128 KiB; default 32 MiB.
 	SegmentBytes int64
-	// InCaller makes Write prepare new segments itself. Otherwise a goroutine prepares each in advance.
+	// InCaller makes Write prepare new segments and load old ones itself. Otherwise goroutines do that early.
 	InCaller bool
 	// IOUring makes the log write and sync small batches through Linux's io_uring, if the system allows it.
 	IOUring bool

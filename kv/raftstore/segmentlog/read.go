@@ -18,6 +18,11 @@ func readPlace(seg *segment, p place, b []byte) error {
 	if _, err := seg.file.ReadAt(b, int64(p.at)); err != nil {
 		return errors.Annotatef(err, "read %s at %d", seg.name, p.at)
 	}
+	return decodePlace(seg, p, b)
+}
+
+// decodePlace decrypts the stored bytes of an entry in place, and verifies them.
+func decodePlace(seg *segment, p place, b []byte) error {
 	if seg.stream != nil {
 		seg.stream.XOR(b, b, int64(p.at))
 	}

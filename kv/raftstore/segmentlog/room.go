@@ -50,11 +50,16 @@ func total(list []*segment) (size int64) {
 
 // wasteful reports whether garbage collection must free the oldest segment.
 func (s *segments) wasteful(live int64) bool {
+	return len(s.live) > 1 && (s.excess(live) > 0 || s.anyStale() && !s.tight.Load())
+}
+
+// excess returns by how many bytes the live segments are larger than they may be.
+func (s *segments) excess(live int64) int64 {
 	size := s.largest(live)
 	if !s.tight.Load() { // on a full disk only Collect, which knows the room, copies more
 		size = min(size, s.target)
 	}
-	return len(s.live) > 1 && (total(s.live) > 2*live+3*size || s.anyStale() && !s.tight.Load())
+	return total(s.live) - 2*live - 3*size
 }
 
 // leastMoved is the number of bytes that garbage collection may add even to a small batch.

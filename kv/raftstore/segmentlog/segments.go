@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -29,6 +30,8 @@ type segment struct {
 	life int
 	// stream encrypts that use; nil for plaintext.
 	stream *encryption.Stream
+	// survivors is nil until garbage collection is near, and again when the segment is free.
+	survivors *survivors
 }
 
 // segments has the files, and the note of the last durable batch.
@@ -47,6 +50,8 @@ type segments struct {
 	freed []*segment // without live data, but named by a durable batch
 	idle  []*segment // can be overwritten
 	spare *spare     // the segment that a goroutine prepares; nil if there is none
+	// loading has the goroutines that load survivors.
+	loading sync.WaitGroup
 	// target is the size of the next new segment on a disk with room.
 	target int64
 	// tight is set while the disk is full.
@@ -239,6 +244,7 @@ func (s *segments) syncAndNote(number uint64) error {
 // longer names them is durable: the caller has just written one that still names the oldest.
 func (s *segments) free() {
 	for len(s.live) > 1 && s.live[0].life == 0 {
+		s.live[0].survivors = nil
 		s.freed, s.live = append(s.freed, s.live[0]), s.live[1:]
 	}
 }
@@ -303,6 +309,7 @@ func (s *segments) create(size int64, withZeros bool, enough *atomic.Int64) (*se
 }
 
 func (s *segments) close() error {
+	s.loading.Wait()
 	if s.spare != nil {
 		if ready := s.spare.soon(1); ready.err == nil {
 			s.idle = append(s.idle, ready.seg)
