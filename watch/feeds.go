@@ -32,6 +32,8 @@ type storeStream struct {
 	stream cdcpb.ChangeData_EventFeedV2Client
 	cancel context.CancelFunc
 	feeds  map[feedKey]*registration
+	// doubtedAt is when the feeds were last searched for a silent one (deposed.go).
+	doubtedAt time.Time
 }
 
 type feedKey struct{ region, request uint64 }
@@ -43,6 +45,8 @@ type registration struct {
 	of *metapb.Region
 	// initialized is set once the feed has begun to send new changes.
 	initialized bool
+	// named is set if a store, and not the scheduler, has named the leader.
+	named bool
 	// raw is true for raw keys, and reset once the program knows that their range begins again.
 	raw, reset bool
 	// sent is the checkpoint, or the last resolved timestamp. No change at or below it may follow.
@@ -61,6 +65,7 @@ const (
 // lookUp registers feeds for the ranges that have none, and sends the demands.
 func (w *Watcher) lookUp() {
 	for w.ctx.Err() == nil {
+		w.endDeposed(time.Now(), w.pd.GetRegionByID)
 		w.mu.Lock()
 		now := time.Now()
 		w.endSilent(now)
@@ -74,7 +79,7 @@ func (w *Watcher) lookUp() {
 			w.register(start, end)
 			continue
 		}
-		pause := silence / 10
+		pause := doubtEvery
 		for _, at := range []time.Time{next, w.demand()} {
 			if !at.IsZero() {
 				pause = min(pause, time.Until(at))
@@ -114,6 +119,7 @@ func (w *Watcher) register(start, end []byte) {
 		return
 	}
 	for _, r := range regions {
+		known := r.Leader.GetStoreId()
 		r.Leader = w.leaderOf(r)
 		if r.Leader == nil {
 			w.postpone(r.Meta.StartKey, r.Meta.EndKey, errors.Errorf("region %d has no leader", r.Meta.Id))
@@ -121,7 +127,7 @@ func (w *Watcher) register(start, end []byte) {
 		}
 		to, err := w.streamTo(r.Leader.StoreId)
 		if err == nil {
-			err = w.request(to, r)
+			err = w.request(to, r, to.id != known)
 		}
 		if err != nil {
 			w.postpone(r.Meta.StartKey, r.Meta.EndKey, err)
@@ -191,7 +197,7 @@ func (w *Watcher) streamTo(id uint64) (*storeStream, error) {
 }
 
 // request requests the feed of a region, for its ranges that have none.
-func (w *Watcher) request(to *storeStream, r client.Region) error {
+func (w *Watcher) request(to *storeStream, r client.Region, named bool) error {
 	w.mu.Lock()
 	if w.stores[to.id] != to {
 		w.mu.Unlock()
@@ -201,7 +207,7 @@ func (w *Watcher) request(to *storeStream, r client.Region) error {
 	for to.feeds[key] != nil { // for a part of the region that has merged into it
 		key.request++
 	}
-	f := &registration{of: r.Meta, raw: w.raw, heardAt: time.Now()}
+	f := &registration{of: r.Meta, raw: w.raw, named: named, heardAt: time.Now()}
 	checkpoint, ok := w.ranges.Assign(&f.Feed, r.Meta.StartKey, r.Meta.EndKey)
 	if !ok {
 		w.mu.Unlock()

@@ -49,7 +49,7 @@ func newRig(t *testing.T, o Options) *rig {
 }
 
 func (r *rig) feed() {
-	require.NoError(r.t, r.request(r.to, client.Region{Meta: &metapb.Region{Id: 2}}))
+	require.NoError(r.t, r.request(r.to, client.Region{Meta: &metapb.Region{Id: 2}}, false))
 }
 
 func (r *rig) rows(rows ...*cdcpb.Event_Row) {
