@@ -57,8 +57,6 @@ type DB struct {
 const (
 	// openTimeout limits the wait of Open for a cluster, and closeTimeout that of Close for unfinished commits.
 	openTimeout, closeTimeout = 10 * time.Second, 2 * time.Second
-	// probeTimeout is how long Open waits for a scheduler before it prefers the next one.
-	probeTimeout = time.Second
 	// grace is how long a commit may continue after its context has ended.
 	grace = time.Second
 )
@@ -83,7 +81,7 @@ func Open(ctx context.Context, schedulers []string, o Options) (*DB, error) {
 		return nil, errorf(ErrInvalid, "%v", err)
 	}
 	db := &DB{options: o, cluster: cluster}
-	if err := db.connect(ctx, len(schedulers)); err != nil {
+	if err := db.connect(ctx); err != nil {
 		cluster.Close()
 		return nil, db.public(ctx, err)
 	}
@@ -95,10 +93,9 @@ func Open(ctx context.Context, schedulers []string, o Options) (*DB, error) {
 }
 
 // connect repeats its attempts, because a program may start together with its cluster.
-func (db *DB) connect(ctx context.Context, schedulers int) (err error) {
+func (db *DB) connect(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
-	db.skipSilent(ctx, schedulers-1)
 	options := kvclient.Options{Keyspace: db.options.Keyspace, Grace: grace, UnlimitedReads: true}
 	for pauses := (wait.Backoff{First: 50 * time.Millisecond, Longest: time.Second}); ; {
 		kv, failure := kvclient.Open(ctx, db.cluster, options)
@@ -109,17 +106,6 @@ func (db *DB) connect(ctx context.Context, schedulers int) (err error) {
 		if !outage || !pauses.Sleep(ctx) {
 			return err
 		}
-	}
-}
-
-// skipSilent moves up to n schedulers that do not answer quickly to the end of the addresses. An ordinary
-// request waits five seconds for each, which is longer than many callers of Open wait.
-func (db *DB) skipSilent(ctx context.Context, n int) {
-	for silent := true; silent && n > 0; n-- {
-		probe, cancel := context.WithTimeout(ctx, probeTimeout)
-		_, _ = db.cluster.API().Members(probe) // connect reports an error that lasts
-		silent = probe.Err() != nil
-		cancel()
 	}
 }
 

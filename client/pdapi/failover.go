@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/pingcap/errors"
 
@@ -39,6 +40,7 @@ func (c *Client) doAt(ctx context.Context, method, path string, body, into any) 
 			return errors.WithStack(err)
 		}
 	}
+	c.skipSilent(ctx)
 	var tried []string
 	refusals := 0
 	for _, addr := range c.addresses.All() {
@@ -68,6 +70,29 @@ func (c *Client) doAt(ctx context.Context, method, path string, body, into any) 
 		return &UnreachableError{tried, unreachable.Err, refusals}
 	}
 	return best
+}
+
+// probeTimeout is how long a new client waits for a scheduler before it prefers the next one.
+const probeTimeout = 500 * time.Millisecond
+
+// skipSilent moves the schedulers that do not answer quickly to the end of the addresses, once. Otherwise a
+// first address that hangs would delay each new command and program by answerBy. A slow scheduler is still
+// tried, after the others.
+func (c *Client) skipSilent(ctx context.Context) {
+	if c.probed.Swap(true) {
+		return
+	}
+	all := c.addresses.All()
+	for _, addr := range all[:len(all)-1] {
+		probe, cancel := context.WithTimeout(ctx, probeTimeout)
+		_ = c.ask(probe, http.MethodGet, c.scheme+addr+api.Prefix+"/ping", nil, nil) // the request reports an error
+		silent := probe.Err() != nil
+		cancel()
+		if !silent || ctx.Err() != nil {
+			return
+		}
+		c.addresses.Failed(addr)
+	}
 }
 
 // attempt sends a request to one scheduler. Unless its error is ErrUndetermined, a repetition is safe.

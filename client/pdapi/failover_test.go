@@ -58,6 +58,14 @@ func TestASilentSchedulerIsNotAskedAgain(t *testing.T) {
 	require.LessOrEqual(t, asked.Load(), int32(1))
 }
 
+func TestANewClientDoesNotWaitForAFirstAddressThatHangs(t *testing.T) {
+	c := group(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, answers(200, "{}"))
+	ctx, cancel := context.WithTimeout(t.Context(), answerBy-time.Millisecond)
+	defer cancel()
+	_, err := c.Stores(ctx)
+	require.NoError(t, err)
+}
+
 func TestAnAnswerExplainsMoreThanSilence(t *testing.T) {
 	_, err := group(t, breaksOff, answers(503, "no leader"), breaksOff).Stores(t.Context())
 	require.Equal(t, &Error{503, "no leader"}, err)

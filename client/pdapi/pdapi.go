@@ -37,6 +37,8 @@ type Client struct {
 	security rpc.Security
 	// ahead is how far the scheduler's clock was ahead of this machine's at its latest answer.
 	ahead *atomic.Int64
+	// probed is set once skipSilent has begun.
+	probed *atomic.Bool
 }
 
 // clocksAgree is the difference that is ignored: answers take some time, and have their time in whole
@@ -69,7 +71,7 @@ func NewSecure(endpoints string, files rpc.Files) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{http: *security.HTTPClient(), security: security, ahead: new(atomic.Int64)}
+	c := &Client{http: *security.HTTPClient(), security: security, ahead: new(atomic.Int64), probed: new(atomic.Bool)}
 	c.http.Timeout = answerBy
 	var hosts []string
 	for e := range strings.SplitSeq(endpoints, ",") {
