@@ -18,7 +18,7 @@ const (
 
 const (
 	addCores  = "add cores to the store, or add a store"
-	splitsHot = "`shoal ctl top` shows the busiest regions; split them with `shoal ctl region split`, " +
+	splitsHot = "`shoal ctl hot write` shows the busiest regions; split them with `shoal ctl region split`, " +
 		"so that more workers share their load"
 )
 

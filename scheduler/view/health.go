@@ -310,8 +310,9 @@ func (e *examination) stores(all []*cluster.Store, low float64, now time.Time) {
 		}
 	}
 	if e.inGracePeriod = awaited > 0; e.inGracePeriod {
-		e.find(api.Waits, time.Time{}, next, "", "%d of %d stores %s yet to report to the scheduler that leads now",
-			awaited, e.Stores, one(awaited, "has", "have"))
+		e.find(api.Waits, time.Time{}, next,
+			fmt.Sprintf("check again in %v: until stores report, their regions may be unavailable", cluster.DisconnectedAfter),
+			"%d of %d stores %s yet to report to the scheduler that leads now", awaited, e.Stores, one(awaited, "has", "have"))
 	}
 	if n := e.Silent; n > 0 {
 		do := ""

@@ -83,6 +83,7 @@ func TestHealthOfLostStores(t *testing.T) {
 	c.Fall()
 	early := leader{c}.Health().Headline
 	require.Contains(t, early, "2 of 3 stores have yet to report to the scheduler that leads now")
+	require.Contains(t, fmt.Sprint(leader{c}.Health().Findings), "check again in 20s")
 	require.NotContains(t, early, "available")
 	c.Run(cluster.DisconnectedAfter+time.Second, nil)
 	look(api.Unavailable, "10 of 10 regions unavailable; 2 of 3 stores do not report", h.Next)
