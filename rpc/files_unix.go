@@ -4,8 +4,8 @@ package rpc
 
 import "syscall"
 
-// openFiles returns the number of files that this process may have open.
-func openFiles() int {
+// OpenFiles returns the number of files that this process may have open.
+func OpenFiles() int {
 	var limit syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
 		return 1024

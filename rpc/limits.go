@@ -49,12 +49,12 @@ const (
 // descriptors to the rest of the process, and fits the process's memory limit.
 func ClientConnections() int {
 	const memoryEach, least, most = 256 << 10, 1024, 20_000
-	return min(openFiles()/2, int(min(max(debug.SetMemoryLimit(-1)/memoryEach, least), most)))
+	return min(OpenFiles()/2, int(min(max(debug.SetMemoryLimit(-1)/memoryEach, least), most)))
 }
 
 // SideLimits returns the limits of an HTTP port that only administrators and members use.
 func SideLimits() Limits {
-	return Limits{Connections: min(max(openFiles()/16, 16), 256), ConnectionsSetting: "fewer with a low ulimit -n"}
+	return Limits{Connections: min(max(OpenFiles()/16, 16), 256), ConnectionsSetting: "fewer with a low ulimit -n"}
 }
 
 // Limited returns a Security whose servers and listeners share the limits.

@@ -88,5 +88,5 @@ func ClientName(c *tls.ConnectionState, kinds, revoked []string, now time.Time) 
 // PublicLimits returns the limits of a gateway's port. Each watcher has a connection, and the process needs
 // few other files.
 func PublicLimits() Limits {
-	return Limits{Connections: min(openFiles()/4*3, 16_384), ConnectionsSetting: "fewer with a low ulimit -n"}
+	return Limits{Connections: min(OpenFiles()/4*3, 16_384), ConnectionsSetting: "fewer with a low ulimit -n"}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/segmentlog"
 	"github.com/shoal-kv/shoal/kv/readers"
+	"github.com/shoal-kv/shoal/rpc"
 )
 
 // The directories of the two engines, in the data directory; raft_log.go describes when the first one exists.
@@ -139,6 +140,9 @@ func (e *engines) openPebble(name string, cacheBytes int64, memTable config.Size
 	}
 	if name == stateDir {
 		opts.NewestCacheBytes, opts.FileReads = int(e.cfg.NewestCache()), &e.readers
+		// A terabyte has about ten thousand tables, and to open one costs several reads in a row. Connections
+		// may take half of the descriptors.
+		opts.MaxOpenFiles = min(max(rpc.OpenFiles()/4, 1000), 100_000)
 	}
 	if fs := e.encryptedFS(name); fs != nil {
 		opts.FS = fs

@@ -129,6 +129,8 @@ var (
 	newestScans = prometheus.NewDesc("shoal_engine_newest_cache_scans_total",
 		"Scans that have found all their rows in the cache of newest changes (hit), and the others (miss).",
 		[]string{"type"}, nil)
+	fileReads = prometheus.NewDesc("shoal_engine_file_read_seconds",
+		"Reads of the data engine that have missed its cache, and went to the kernel's cache or to the disk.", nil, nil)
 	engineSyncs = prometheus.NewDesc("tikv_engine_wal_file_synced", "Syncs of an engine's log.", []string{"db"}, nil)
 	engineStall = prometheus.NewDesc("tikv_engine_write_stall",
 		"Number of times that an engine stopped writes until flushes and compactions had caught up.",
@@ -174,7 +176,7 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		engineSize, engineCache, engineSyncs, engineStall, engineFlow, engineEvent, level0, regionCount, storeSize,
 		storeUsage, channelFull, unknownKind, noLeader, pending, cores, memoryQuota, memoryUsed, tooBusy,
-		stuck, newestSize, newestScans, encryptionOn, encryptionBytes, workerBusy,
+		stuck, newestSize, newestScans, encryptionOn, encryptionBytes, workerBusy, fileReads,
 	} {
 		ch <- d
 	}
@@ -208,6 +210,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		count(engineEvent, m.Shortages, name, "shortage")
 		if name == stateDir {
 			gauge(level0, m.Level0Tables, "all")
+			ch <- prometheus.MustNewConstSummary(fileReads, m.FileReads, m.FileReadTime.Seconds(), nil)
 			gauge(newestSize, m.NewestBytes)
 			count(newestScans, m.NewestHits, "hit")
 			count(newestScans, m.NewestMisses, "miss")

@@ -3,7 +3,6 @@ package pebbledb
 import (
 	stderrors "errors"
 	"os"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/pingcap/errors"
@@ -69,13 +68,6 @@ func (d *DB) concurrentCompactions() (usual, most int) {
 		return most/2 + 1, most
 	}
 	return most / 2, most
-}
-
-// CompactionTime returns the time of all compactions that have ended, divided by the number that may run at
-// the same time.
-func (d *DB) CompactionTime() time.Duration {
-	_, most := d.concurrentCompactions()
-	return time.Duration(d.compactionTime.Load() / int64(most))
 }
 
 // checkBlobFiles returns an error if a blob file of the manifest is missing. Pebble checks only its tables,

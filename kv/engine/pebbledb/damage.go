@@ -171,7 +171,7 @@ func (d *DB) flushed(info pebble.FlushInfo) {
 // compacted tracks how long compactions of level 0 have been failing.
 func (d *DB) compacted(info pebble.CompactionInfo) {
 	d.compactingBytes.Add(-inputBytes(&info))
-	d.compactionTime.Add(int64(info.TotalDuration))
+	d.compactionTime.add(-1)
 	ofL0 := false
 	for _, in := range info.Input {
 		ofL0 = ofL0 || in.Level == 0

@@ -60,8 +60,7 @@ type DB struct {
 	manifest atomic.Uint64
 	// compactingBytes is the size of the input of the compactions in progress.
 	compactingBytes atomic.Int64
-	// compactionTime is the time.Duration of all compactions that have ended.
-	compactionTime atomic.Int64
+	compactionTime  busyTime
 	// tableTarget is the target size of new tables, halvedFrom that of the ranges that packing divides.
 	tableTarget int
 	halvedFrom  uint64

@@ -56,7 +56,8 @@ type disk struct {
 	// seldomSynced is Options.SeldomSynced.
 	seldomSynced bool
 	// reads is Options.FileReads.
-	reads FileReads
+	reads      FileReads
+	readTotals readTotals
 }
 
 // mine reports whether a file lies in the engine's directory. Checkpoints and staged tables lie elsewhere:
@@ -165,7 +166,7 @@ func (d *disk) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	if slices.Contains(opts, vfs.SequentialReadsOption) {
 		f = &sequentialFile{File: f}
 	} else if d.reads != nil {
-		f = reportedFile{f, d.reads}
+		f = reportedFile{f, d.reads, &d.readTotals}
 	}
 	if isBlob(name) && d.mine(name) {
 		return d.openBlob(f, name)

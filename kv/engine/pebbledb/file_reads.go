@@ -2,6 +2,8 @@ package pebbledb
 
 import (
 	"context"
+	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -16,10 +18,20 @@ type FileReads interface {
 // reportedFile is a file whose reads are reported.
 type reportedFile struct {
 	vfs.File
-	to FileReads
+	to    FileReads
+	total *readTotals
+}
+
+// readTotals has the number and the time.Duration of the reported reads.
+type readTotals struct{ count, time atomic.Int64 }
+
+func (t *readTotals) add(began time.Time) {
+	t.count.Add(1)
+	t.time.Add(int64(time.Since(began)))
 }
 
 func (f reportedFile) ReadAt(p []byte, at int64) (int, error) {
+	defer f.total.add(time.Now())
 	f.to.BeginRead(len(p))
 	defer f.to.EndRead(len(p))
 	return f.File.ReadAt(p, at)

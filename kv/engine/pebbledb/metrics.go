@@ -18,6 +18,9 @@ type Metrics struct {
 	Flushes, Compactions, Compacting, CompactionDebt uint64
 	// CacheHits and CacheMisses count lookups of table blocks. CacheBytes is the present size of the cache.
 	CacheHits, CacheMisses, CacheBytes uint64
+	// FileReads counts the reads that Options.FileReads has observed, and FileReadTime is their total duration.
+	FileReads    uint64
+	FileReadTime time.Duration
 	// NewestHits counts the scans that have found all their rows in the cache of newest changes, and
 	// NewestMisses the others that could use it. NewestBytes is its present size.
 	NewestHits, NewestMisses, NewestBytes uint64
@@ -41,6 +44,7 @@ func (d *DB) Metrics() Metrics {
 	m.CompactionDebt = p.Compact.EstimatedDebt
 	m.CacheHits, m.CacheMisses = uint64(p.BlockCache.Hits), uint64(p.BlockCache.Misses)
 	m.CacheBytes = uint64(p.BlockCache.Size)
+	m.FileReads, m.FileReadTime = uint64(d.disk.readTotals.count.Load()), time.Duration(d.disk.readTotals.time.Load())
 	if d.newest != nil {
 		s := d.newest.Stats()
 		m.NewestHits, m.NewestMisses, m.NewestBytes = s.Hits, s.Misses, s.Bytes

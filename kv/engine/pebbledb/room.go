@@ -167,7 +167,10 @@ func (d *disk) lacksRoomToCompact() bool {
 	return at != 0 && time.Now().UnixNano()-at < int64(compactionPause)
 }
 
-func (d *DB) compacting(info pebble.CompactionInfo) { d.compactingBytes.Add(inputBytes(&info)) }
+func (d *DB) compacting(info pebble.CompactionInfo) {
+	d.compactingBytes.Add(inputBytes(&info))
+	d.compactionTime.add(1)
+}
 
 func inputBytes(info *pebble.CompactionInfo) (size int64) {
 	for _, level := range info.Input {
