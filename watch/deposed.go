@@ -7,9 +7,9 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 )
 
-// A store that hangs ends no stream, and gRPC's keepalive needs 13 s to notice that. A shorter limit of silence
-// would end the streams of slow links too. So the watcher asks the scheduler about a feed that has been silent
-// for a short time, and leaves the store only if the region has another leader.
+// A store that hangs ends no stream, and gRPC's keepalive needs 13 s to notice that. A shorter limit of
+// silence would end the streams of slow links too. So the watcher asks the scheduler about a feed that has
+// been silent for a short time, and leaves the store only if the region has another leader.
 const (
 	// doubtAfter is longer than the interval of a store's resolved timestamps, and than an election.
 	doubtAfter = 1500 * time.Millisecond
@@ -32,8 +32,8 @@ func (w *Watcher) endDeposed(now time.Time, lookUp regionLookup) {
 	}
 }
 
-// doubted returns one silent region for each stream that is due for a question. It omits the feeds whose leader
-// a store has named, because the scheduler may never hear of that leader.
+// doubted returns one silent region for each stream that is due for a question. It omits the feeds whose
+// leader a store has named, because the scheduler may never hear of that leader.
 func (w *Watcher) doubted(now time.Time) map[*storeStream]uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()

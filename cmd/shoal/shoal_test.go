@@ -99,8 +99,8 @@ func (c *cluster) stop() {
 	require.Less(c.t, time.Since(began), 15*time.Second)
 }
 
-// freeOffset finds an offset at which all ports of a playground are free, also those of added stores. They lie
-// below the ports of rpc.FreeAddresses and of outgoing connections, which other tests take at any time.
+// freeOffset finds an offset at which all ports of a playground are free, also those of added stores. They
+// lie below the ports of rpc.FreeAddresses and of outgoing connections, which other tests take at any time.
 func freeOffset(t *testing.T) int {
 	const first, width, count = 300, 40, 13
 	for i := range count {

@@ -29,7 +29,9 @@ func TestAHeartbeatWaitsForOneEstimateAtMost(t *testing.T) {
 		opts: Options{Disk: &Disk{Data: memdb.New()}, Metrics: NewMetrics(prometheus.NewRegistry()), Scheduler: &log},
 	}
 	report := func(id, term uint64, known bool) {
-		s.reports.put(machine.RegionHeartbeat{Region: &metapb.Region{Id: id}, Leader: &metapb.Peer{}, Term: term, Known: known})
+		s.reports.put(machine.RegionHeartbeat{
+			Region: &metapb.Region{Id: id}, Leader: &metapb.Peer{}, Term: term, Known: known,
+		})
 	}
 	w := newReporter(s)
 	for id := range uint64(4) {

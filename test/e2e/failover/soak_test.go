@@ -41,8 +41,8 @@ const (
 )
 
 // TestSoak shows that memory, goroutines and files stay level under a steady load with a fault each minute.
-// Any process may hang, but only the last store and the last scheduler are killed, because a restart would hide
-// a leak. The load overwrites a fixed set of keys, so the disk is level too, once gc has begun.
+// Any process may hang, but only the last store and the last scheduler are killed, because a restart would
+// hide a leak. The load overwrites a fixed set of keys, so the disk is level too, once gc has begun.
 func TestSoak(t *testing.T) {
 	size.OnlyFull(t)
 	config := filepath.Join(t.TempDir(), "store.toml")
@@ -194,8 +194,8 @@ func (s soak) fail(ctx context.Context, n int) {
 
 var goroutines = regexp.MustCompile(`(?m)^go_goroutines (\d+)`)
 
-// sample returns what the servers use. Each figure is the sum over the stores or the schedulers that are never
-// killed, divided by their number, because work moves between them with the leaders.
+// sample returns what the servers use. Each figure is the sum over the stores or the schedulers that are
+// never killed, divided by their number, because work moves between them with the leaders.
 func (s soak) sample() map[string]int {
 	used := make(map[string]int)
 	for kind, servers := range map[string][]*process.Process{"store": s.c.Stores, "scheduler": s.c.Schedulers} {

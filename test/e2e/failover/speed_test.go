@@ -58,8 +58,8 @@ func TestTimeToTheNextTimestampAfterAKill(t *testing.T) {
 	require.LessOrEqual(t, median, limit)
 }
 
-// Half an hour of transfers at the highest rate changes no term, neither of the schedulers nor of a region. The
-// balancers pause, because a transfer of leadership begins a term too.
+// Half an hour of transfers at the highest rate changes no term, neither of the schedulers nor of a region.
+// The balancers pause, because a transfer of leadership begins a term too.
 func TestABusyMachineCausesNoElection(t *testing.T) {
 	size.OnlyFull(t)
 	c := process.StartGroup(t, process.Binary(t), 3, 3)
