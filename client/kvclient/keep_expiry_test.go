@@ -3,9 +3,12 @@
 package kvclient_test
 
 import (
+	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/client/keyclient"
@@ -81,4 +84,37 @@ func now(t *testing.T, client *kvclient.Client) uint64 {
 	ts, err := client.Timestamp(t.Context())
 	require.NoError(t, err)
 	return ts
+}
+
+// deadlines counts the reads of keys, and those with a deadline.
+type deadlines struct {
+	keyclient.Env
+	reads, limited atomic.Int32
+}
+
+func (d *deadlines) Exchange(ctx context.Context, calls []keyclient.Call) {
+	switch calls[0].Request.(type) {
+	case *kvrpcpb.GetRequest, *kvrpcpb.BatchGetRequest:
+		d.reads.Add(1)
+		if _, has := ctx.Deadline(); has {
+			d.limited.Add(1)
+		}
+	}
+	d.Env.Exchange(ctx, calls)
+}
+
+// With a time limit of its own, a put with a TTL would fail at a lock for which any other put waits.
+func TestATTLAddsNoDeadlineToACall(t *testing.T) {
+	client, _ := open(t, shoaltest.Start(t, shoaltest.Stores(1)), false)
+	d := new(deadlines)
+	client.Intercept(func(stores keyclient.Env) keyclient.Env {
+		d.Env = stores
+		return d
+	})
+	_, err := client.Apply(t.Context(), &kvclient.Request{
+		Ops: []kvclient.Op{{Kind: kvclient.Put, Key: []byte("k"), Value: []byte("v"), TTL: 3600}},
+	})
+	require.NoError(t, err)
+	require.Positive(t, d.reads.Load())
+	require.Zero(t, d.limited.Load())
 }

@@ -68,6 +68,8 @@ type Client struct {
 	onRetry  func()
 	writes   waitline.Lines[string] // by key
 	renewals renewals
+	// limitedLeases is like leases, for a sweeper.
+	limitedLeases *leaseStore
 	// safePoint returns the oldest timestamp at which the keys can be read, or 0 with KnowsSafePoint.
 	safePoint func(context.Context) (uint64, error)
 }
@@ -93,6 +95,7 @@ func Open(ctx context.Context, cluster *client.Cluster, o Options) (_ *Client, e
 	}
 	if !o.Raw {
 		c.leases = &leaseStore{client: c, pd: cluster.API(), keyspace: o.Keyspace}
+		c.limitedLeases = &leaseStore{client: c, pd: cluster.API(), keyspace: o.Keyspace, limited: true}
 	}
 	if !o.Raw && !o.Restores {
 		config.Leases = c.leases

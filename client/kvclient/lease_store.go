@@ -22,6 +22,9 @@ type leaseStore struct {
 	client   *Client
 	pd       *pdapi.Client
 	keyspace string
+	// limited gives a time limit to each request without a deadline. A program's calls must have none: like
+	// those without a lease, they wait for a lock or for the end of an outage.
+	limited bool
 	// mark is the scheduler's last answer, or nil. asking lets one request renew it for all.
 	mark   atomic.Pointer[answeredMark]
 	asking waitline.Lines[struct{}]
@@ -34,14 +37,14 @@ type answeredMark struct {
 }
 
 // LeaseStore returns the keys of a client for transactions, for a sweeper.
-func (c *Client) LeaseStore() lease.Store { return c.leases }
+func (c *Client) LeaseStore() lease.Store { return c.limitedLeases }
 
 // A sweeper's step has no time limit, because it may have to read gigabytes of values. Its single requests
 // have these. A scan may have to pass many deleted versions.
 const sweepTimeout, sweepScanTimeout = 5 * time.Second, time.Minute
 
-func withDefaultTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	if _, limited := ctx.Deadline(); limited {
+func (s *leaseStore) withDefaultTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	if _, has := ctx.Deadline(); has || !s.limited {
 		return ctx, func() {}
 	}
 	return context.WithTimeout(ctx, d)
@@ -73,7 +76,7 @@ func appendWrites(writes []Row, more []lease.Row) []Row {
 
 // Timestamp implements lease.Store.
 func (s *leaseStore) Timestamp(ctx context.Context) (uint64, error) {
-	ctx, cancel := withDefaultTimeout(ctx, sweepTimeout)
+	ctx, cancel := s.withDefaultTimeout(ctx, sweepTimeout)
 	defer cancel()
 	return s.client.Timestamp(ctx)
 }
@@ -104,7 +107,7 @@ func (s *leaseStore) read(ctx context.Context, ts uint64, keys [][]byte, step ke
 	}
 	for rest := rows; len(rest) > 0; {
 		part := rest[:step.Next(len(rest), MaxBytes)]
-		limited, cancel := withDefaultTimeout(ctx, sweepTimeout)
+		limited, cancel := s.withDefaultTimeout(ctx, sweepTimeout)
 		err := s.client.fill(limited, Snapshot{TS: ts}, part)
 		cancel()
 		if errcode.Of(err) == errcode.TooLarge && step.Shrink() {
@@ -126,7 +129,7 @@ func (s *leaseStore) read(ctx context.Context, ts uint64, keys [][]byte, step ke
 
 // Scan implements lease.Store.
 func (s *leaseStore) Scan(ctx context.Context, ts uint64, r keyrange.Range, limit int) ([]lease.Row, bool, error) {
-	ctx, cancel := withDefaultTimeout(ctx, sweepScanTimeout)
+	ctx, cancel := s.withDefaultTimeout(ctx, sweepScanTimeout)
 	defer cancel()
 	q := Scan{Range: r, Versions: true, Receipts: true, steps: smallRows()}
 	rows, more, err := s.client.Page(ctx, Snapshot{TS: ts}, q, limit)
@@ -135,7 +138,7 @@ func (s *leaseStore) Scan(ctx context.Context, ts uint64, r keyrange.Range, limi
 
 // Commit implements lease.Store.
 func (s *leaseStore) Commit(ctx context.Context, start uint64, writes []lease.Row) error {
-	ctx, cancel := withDefaultTimeout(ctx, sweepTimeout)
+	ctx, cancel := s.withDefaultTimeout(ctx, sweepTimeout)
 	defer cancel()
 	_, err := s.client.commit(ctx, start, appendWrites(nil, writes), nil, false)
 	if errcode.Of(err) == errcode.Conflict {
@@ -149,7 +152,7 @@ func (s *leaseStore) Mark(ctx context.Context, since, now uint64) (lease.Mark, e
 	if m := s.mark.Load(); m != nil && m.after >= since {
 		return m.Mark, nil
 	}
-	ctx, cancel := withDefaultTimeout(ctx, sweepTimeout)
+	ctx, cancel := s.withDefaultTimeout(ctx, sweepTimeout)
 	defer cancel()
 	place := s.asking.Join(struct{}{}, 1)
 	defer place.Leave()
