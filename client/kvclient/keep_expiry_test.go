@@ -111,9 +111,10 @@ func TestATTLAddsNoDeadlineToACall(t *testing.T) {
 		d.Env = stores
 		return d
 	})
-	_, err := client.Apply(t.Context(), &kvclient.Request{
-		Ops: []kvclient.Op{{Kind: kvclient.Put, Key: []byte("k"), Value: []byte("v"), TTL: 3600}},
-	})
+	_, err := client.Apply(t.Context(), &kvclient.Request{Ops: []kvclient.Op{ // two keys need a read of their own
+		{Kind: kvclient.Put, Key: []byte("a"), Value: []byte("v"), TTL: 3600},
+		{Kind: kvclient.Put, Key: []byte("b"), Value: []byte("v"), TTL: 3600},
+	}})
 	require.NoError(t, err)
 	require.Positive(t, d.reads.Load())
 	require.Zero(t, d.limited.Load())
