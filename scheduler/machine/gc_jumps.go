@@ -17,6 +17,8 @@ type jumps struct {
 	// sum is the length of the jumps, which count until the time until.
 	sum   time.Duration
 	until time.Time
+	// aging accounts for the jumps before this term (gc_aging.go).
+	aging aging
 }
 
 // maxJumps keeps the sum from overflowing. It exceeds every life time.

@@ -73,9 +73,15 @@ func (t *Term) AdvanceGC(at Now) (*Save, error) {
 		c.Step, c.Error = api.ResolveLocks, ""
 	case c.Step == api.TellStores:
 		t.GCWaits(t.silentStoreBelow(c.Point))
-	case t.GCDue(at):
+	case !t.GCDue(at):
+		return t.countAge(at), nil
+	default:
 		skipped := timestamp.Elapsed(at.Timestamp, t.leases.CaughtUp) // by a recovery, before this term
-		return t.BeginGC(t.gcConfig.LifeTime+t.jumps.sum+skipped, at)
+		keep := t.gcConfig.LifeTime + t.jumps.sum + skipped
+		if at.Now.Before(c.due) {
+			keep = max(keep, timestamp.Elapsed(t.jumps.aging.Timestamp, at.Timestamp))
+		}
+		return t.BeginGC(keep, at)
 	}
 	return nil, nil
 }
@@ -83,8 +89,9 @@ func (t *Term) AdvanceGC(at Now) (*Save, error) {
 // GCDue reports whether AdvanceGC will begin a run.
 func (t *Term) GCDue(at Now) bool {
 	c := &t.gcRun
+	early := c.Step == api.NotCollected && t.jumps.aging.allowsRun(t.safe.txn)
 	return t.data.HasTransactions() && t.emptying.number == 0 && !c.runs() && t.gcConfig.Enable &&
-		t.collector == nil && !at.Now.Before(c.due)
+		t.collector == nil && (early || !at.Now.Before(c.due))
 }
 
 // BeginGC begins a run that keeps data readable as far back in time as keep. It returns nil if a run

@@ -42,6 +42,7 @@ type Loader struct {
 	backups    backups
 	origin     api.Origin
 	leases     leaseMarks
+	aged       agedTimestamp
 	now        time.Time
 	// Outdated has regions that other regions have replaced (regions are saved later than their heartbeats), and
 	// settings that are no longer valid.
@@ -66,7 +67,7 @@ func NewLoader(cfg Config, now time.Time) *Loader {
 // Prefixes returns the prefixes of the keys that a term needs. Pass all of these keys to Take, in key order,
 // as they are after the leadership is won: later, only the term itself writes them.
 func (l *Loader) Prefixes() []string {
-	return []string{idKey, backupPrefix, "gc/", clusterKey, schedulePrefix, inheritedKey, timestampKey}
+	return []string{agingKey, idKey, backupPrefix, "gc/", clusterKey, schedulePrefix, inheritedKey, timestampKey}
 }
 
 // Take processes one durable key.
@@ -92,6 +93,8 @@ func (l *Loader) Take(key string, value []byte) (err error) {
 		l.data = registration.Data(value)
 	case key == originKey:
 		err = json.Unmarshal(value, &l.origin)
+	case key == agingKey:
+		err = json.Unmarshal(value, &l.aged)
 	case key == tokensKey:
 		err = json.Unmarshal(value, &l.tokens)
 	case key == leasesKey:
@@ -171,6 +174,9 @@ func (l *Loader) Term(at Now) (*Term, *Save) {
 	t.safe.calendar = calendar{at.Wall, at.Now}
 	t.collector = l.collector.client(t.safe.txn)
 	t.gcRun.due = at.Now.Add(max(min(firstRunAfter, l.cfg.GC.LifeTime), l.collector.pause(at)))
+	if l.collector.pause(at) <= 0 {
+		t.jumps.aging = aging{l.aged, t.gcRun.due.Sub(at.Now), at.Now, at.Now}
+	}
 	if err := t.begin(&l.cfg, at.Now); err != nil {
 		l.Outdated = append(l.Outdated, err)
 	}
