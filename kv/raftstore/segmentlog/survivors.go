@@ -38,7 +38,6 @@ func (l *Log) beginLoad(seg *segment) {
 	}
 	s, places := &survivors{loaded: make(chan struct{})}, l.index.placesIn(seg)
 	seg.survivors = s
-	seg.readers.Add(1)
 	if l.segments.opts.InCaller || len(places) == 0 {
 		s.load(seg, places)
 	} else {
@@ -57,9 +56,10 @@ func (seg *segment) copyStored(p place, b []byte) error {
 	return decodePlace(seg, p, b)
 }
 
+// load does not count as a reader of the segment, so a slow disk cannot delay its reuse. If the segment is
+// freed meanwhile, the result is wrong, but no one uses it.
 func (s *survivors) load(seg *segment, places []place) {
 	defer close(s.loaded)
-	defer seg.readers.Add(-1)
 	slices.SortFunc(places, func(a, b place) int { return cmp.Compare(a.at, b.at) })
 	s.byOffset = make(map[uint32][]byte, len(places))
 	var piece []byte
