@@ -8,8 +8,8 @@ import (
 
 // A new term does not know the jumps of the timestamps before it, so it waits before its first run of gc. If
 // each term ended during that wait, as with a scheduler that crashes every few minutes, the stores' disks
-// would fill up. So waiting terms add up their time durably. Once a timestamp has aged for as long as the wait
-// lasts, a term may collect up to that timestamp early.
+// would fill up. So waiting terms add up their time durably. Once a timestamp has aged for as long as the
+// wait lasts, a term may collect up to that timestamp early.
 
 const (
 	agingKey = "aging"
@@ -53,5 +53,6 @@ func (t *Term) countAge(at Now) *Save {
 	if a.isCollected(t.safe.txn) {
 		next = agedTimestamp{Timestamp: at.Timestamp}
 	}
-	return &Save{Ops: []Op{{agingKey, mustJSON(next)}}, take: func(time.Time) { a.agedTimestamp, a.counted = next, at.Now }}
+	take := func(time.Time) { a.agedTimestamp, a.counted = next, at.Now }
+	return &Save{Ops: []Op{{agingKey, mustJSON(next)}}, take: take}
 }
