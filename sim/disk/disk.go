@@ -4,6 +4,7 @@ package disk
 
 import (
 	"encoding/binary"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -65,20 +66,9 @@ func New(w *world.World, name string) *Disk {
 // Copy returns a disk with the same data.
 func (d *Disk) Copy(w *world.World, name string) *Disk {
 	c := New(w, name)
-	c.Spoilt = d.Spoilt
-	c.Log, c.State, c.Dir, c.Torn = sameData(d.Log, name), sameData(d.State, name), d.Dir.Copy(), slices.Clone(d.Torn)
+	c.Spoilt, c.tables = d.Spoilt, maps.Clone(d.tables)
+	c.Log, c.State, c.Dir, c.Torn = d.Log.Copy(), d.State.Copy(), d.Dir.Copy(), slices.Clone(d.Torn)
 	c.segments.fs.MemFS = d.segments.fs.Copy()
-	return c
-}
-
-func sameData(db *memdb.DB, name string) *memdb.DB {
-	if err := db.Checkpoint(name); err != nil {
-		panic(err) // the engine of a dead machine has no error
-	}
-	c, err := db.OpenCheckpoint(name)
-	if err != nil {
-		panic(err)
-	}
 	return c
 }
 

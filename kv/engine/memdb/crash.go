@@ -1,6 +1,10 @@
 package memdb
 
-import "github.com/shoal-kv/shoal/kv/engine"
+import (
+	"maps"
+
+	"github.com/shoal-kv/shoal/kv/engine"
+)
 
 // Crash simulates a crash of the machine. It returns the engine in the state after the restart, and poisons
 // this one. Of the n batches that were committed since the last sync, the oldest keep(n) survive; keep must
@@ -52,4 +56,12 @@ func (d *DB) Failed() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.poisoned != nil
+}
+
+// Copy returns an independent engine with all data, as a copy of a stopped engine's directory has it. Unlike
+// a checkpoint, it includes the finished tables.
+func (d *DB) Copy() *DB {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return newDB(d.now.clone(), make(map[string]*DB), maps.Clone(d.tables))
 }
