@@ -88,13 +88,18 @@ func (c *Client) Fill(ctx context.Context, s Snapshot, rows []Row) (err error) {
 		rows[0], err = c.Get(ctx, s, rows[0].Key)
 		return err
 	}
-	r, spans := c.reader(ctx, s), make([]span, len(rows))
+	return c.reader(ctx, s).fill(rows)
+}
+
+// fill reads rows with batch gets.
+func (r *reader) fill(rows []Row) error {
+	spans := make([]span, len(rows))
 	for i := range rows {
 		rows[i] = Row{Key: rows[i].Key}
-		spans[i] = span{Range: keyrange.Range{Start: c.full(rows[i].Key)}, index: i}
+		spans[i] = span{Range: keyrange.Range{Start: r.full(rows[i].Key)}, index: i}
 	}
 	build := func(in []span, to *kvrpcpb.Context) Request {
-		return &kvrpcpb.BatchGetRequest{Context: to, Keys: keysOf(in), Version: s.TS, NeedCommitTs: true}
+		return &kvrpcpb.BatchGetRequest{Context: to, Keys: keysOf(in), Version: r.ts, NeedCommitTs: true}
 	}
 	return r.sendAll(spans, build, func(in []span, call *Call) ([]span, error) { return r.filled(rows, in, call) })
 }

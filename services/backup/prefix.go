@@ -50,7 +50,7 @@ type moving struct {
 func RestorePrefix(ctx context.Context, c *Cluster, chain []*Manifest, move Move, o RestoreOptions,
 ) (done Restored, err error) {
 	p := &moving{restoring: restoring{RestoreOptions: o, Cluster: c, chain: chain}, Move: move}
-	if err := inOrder(ctx, p.chooseSpaces, p.checkTarget, p.revokeKeys, p.prepareTarget); err != nil {
+	if err := inOrder(ctx, p.chooseSource, p.chooseTarget, p.checkTarget, p.revokeKeys, p.prepareTarget); err != nil {
 		return done, err
 	}
 	own := p.mark()
@@ -97,8 +97,8 @@ func (p *moving) mark() mark {
 	}
 }
 
-// chooseSpaces determines the keyspaces of source and target, and checks that their keys are apart.
-func (p *moving) chooseSpaces(ctx context.Context) error {
+// chooseSource determines the keyspace of the source.
+func (p *moving) chooseSource(ctx context.Context) error {
 	m := p.chain[0]
 	if !m.Data.HasTransactions() {
 		return errors.New("the backup has raw keys, and --prefix restores only keys of transactions")
@@ -112,6 +112,12 @@ func (p *moving) chooseSpaces(ctx context.Context) error {
 	if p.source != "" && !slices.ContainsFunc(p.keyspaces, func(k api.Keyspace) bool { return k.Name == p.source }) {
 		return p.errNoKeyspace(ctx, Selection{Keyspace: p.source, Prefix: p.Prefix})
 	}
+	return nil
+}
+
+// chooseTarget determines the keyspace of the target, and checks that its keys are apart from the source.
+func (p *moving) chooseTarget(context.Context) error {
+	m := p.chain[0]
 	p.Keyspace = cmp.Or(p.ToKeyspace, p.Keyspace, p.source)
 	if m.Cluster == p.id && p.Keyspace == p.source && keyrange.Prefix(p.Prefix).Overlaps(keyrange.Prefix(p.ToPrefix)) {
 		return errors.Errorf("the target %q shares keys with the source %q, which clients may use: name other keys with "+
@@ -259,7 +265,12 @@ func (p *moving) eachSelected(ctx context.Context, take func(Row) error) error {
 
 // readFiles calls take for all rows of the source's files that may have some keys.
 func (p *moving) readFiles(ctx context.Context, keys keyrange.Range, take func(Row) error) error {
-	for _, m := range p.chain {
+	return p.readFilesOf(ctx, p.chain, keys, take)
+}
+
+// readFilesOf is readFiles for a part of the chain.
+func (p *moving) readFilesOf(ctx context.Context, chain []*Manifest, keys keyrange.Range, take func(Row) error) error {
+	for _, m := range chain {
 		for i := range m.Files {
 			if f := &m.Files[i]; p.mayBeIn(f, keys) {
 				if err := m.readFile(ctx, f, take); err != nil {
