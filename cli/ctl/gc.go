@@ -28,10 +28,11 @@ earlier snapshots. A run of gc has a safe point. First the stores refuse reads a
 locks of transactions that began before it, then the scheduler ends these
 transactions, and then the stores delete the versions that no transaction can read.
 
-The scheduler runs gc by itself. Its configuration has the section gc for that.
+The scheduler runs gc by itself, and "gc keep" sets how much of the past it keeps.
 "gc run" runs it now. After a client such as TiDB or JuiceFS has run gc once, only
 clients run it. "gc resume" hands it back to the scheduler.`,
 		Example: `  shoal ctl gc
+  shoal ctl gc keep 24h
   shoal ctl gc run --keep 1h
   shoal ctl gc resume`,
 		Args:              onlySubcommands,
@@ -40,7 +41,7 @@ clients run it. "gc resume" hands it back to the scheduler.`,
 			return opts.asking(cmd, func(ctx context.Context, pd *pdapi.Client) error { return opts.showGC(ctx, cmd, pd) })
 		},
 	}
-	cmd.AddCommand(gcRunCommand(opts), gcResumeCommand(opts), gcDropBarrierCommand(opts))
+	cmd.AddCommand(gcKeepCommand(opts), gcRunCommand(opts), gcResumeCommand(opts), gcDropBarrierCommand(opts))
 	return cmd
 }
 
@@ -131,7 +132,7 @@ func (s *shownGC) held() string {
 }
 
 func gcRunCommand(opts *options) *cobra.Command {
-	keep := 10 * time.Minute
+	var keep time.Duration
 	cmd := &cobra.Command{
 		Use:   "run",
 		Short: "Advance the safe point, so that the stores delete old versions",
@@ -156,14 +157,21 @@ background.`,
 			if err != nil {
 				return err
 			}
-			err = collect(ctx, pd, keep, func(step string) { cmd.PrintErrln(step + " …") })
+			if !cmd.Flags().Changed("keep") {
+				var run api.GCRun
+				run, err = pd.Collection(ctx)
+				keep = lifeTimeOf(run)
+			}
+			if err == nil {
+				err = collect(ctx, pd, keep, func(step string) { cmd.PrintErrln(step + " …") })
+			}
 			if err == nil {
 				err = opts.showGC(ctx, cmd, pd)
 			}
 			return opts.explain(ctx, err)
 		},
 	}
-	cmd.Flags().Var((*days)(&keep), "keep", "how much of the past stays readable")
+	cmd.Flags().Var((*days)(&keep), "keep", `how much of the past stays readable (default: as "gc keep" shows)`)
 	return cmd
 }
 
@@ -176,7 +184,7 @@ func gcResumeCommand(opts *options) *cobra.Command {
 A client that has run gc may keep more of the past than the scheduler would, or
 pause on purpose. So the scheduler leaves gc to it, even if it does not call any
 more. After this command the scheduler runs gc again, and keeps as much as
-gc.life-time says, until a client runs gc the next time.`,
+"gc keep" shows, until a client runs gc the next time.`,
 		Example: `  shoal ctl gc resume`,
 		Args:    cobra.NoArgs, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -26,6 +26,8 @@ type kv struct {
 	txn    bool
 	// unchosen is the choice without --txn: presentKeys, or empty for a command that writes keys.
 	unchosen keySet
+	// at is --at of a command that reads (kv_at.go).
+	at momentFlag
 }
 
 // forms are the encodings of keys and values: one for arguments and flags, and one for answers.
@@ -121,9 +123,10 @@ A value is never changed by default: one with a backslash needs --read-as, and
 	cmd.PersistentFlags().StringVar(&k.cf, "cf", "", "column `family` of raw keys: default, lock or write")
 	k.chosen.addFlag(cmd.PersistentFlags(), txnFlagHelp)
 	cmd.PersistentFlags().StringVar(&k.keyspace, "keyspace", "", keyspaceFlagHelp)
-	cmd.AddCommand(k.onPresentKeys(k.getCommand()), k.putCommand(), k.onPresentKeys(k.delCommand()),
-		k.onPresentKeys(k.ttlCommand()), k.onPresentKeys(k.scanCommand()), k.onPresentKeys(k.exportCommand()),
-		k.importCommand(), k.onPresentKeys(k.countCommand()), k.casCommand(), k.addCommand(), k.atomicCommand())
+	cmd.AddCommand(k.onAnySnapshot(k.getCommand()), k.putCommand(), k.onPresentKeys(k.delCommand()),
+		k.onPresentKeys(k.ttlCommand()), k.onAnySnapshot(k.scanCommand()), k.onAnySnapshot(k.exportCommand()),
+		k.importCommand(), k.onAnySnapshot(k.countCommand()), k.casCommand(), k.addCommand(), k.atomicCommand(),
+		k.revertCommand())
 	return cmd
 }
 
@@ -174,7 +177,11 @@ func (k *kv) withKV(ctx context.Context, action func(r records) error) error {
 			return errors.New("--cf is for raw keys, and not for transactions: " + k.ctl("mvcc KEY") +
 				" shows what is in their column families")
 		}
-		return action(&txnRecords{kv: c.txn, timeout: k.timeout})
+		at, err := k.pastTimestamp(ctx, c.txn, k.at)
+		if err != nil {
+			return err
+		}
+		return action(&txnRecords{kv: c.txn, timeout: k.timeout, at: at, held: time.Now().Add(barrierAfter)})
 	})
 }
 
@@ -201,6 +208,7 @@ A pipe or a file gets its own bytes, unless --show-as chooses a form.
 		Annotations: map[string]string{looksUp: "true"},
 		Example: `  shoal ctl kv get hello
   shoal ctl kv get hello --show-as hex
+  shoal ctl kv get hello --at 5m # as it was five minutes ago
   shoal ctl kv get picture.png --raw > picture.png`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -251,6 +259,9 @@ func (k *kv) missing(key []byte) error {
 	}
 	if k.cf != "" {
 		flags += " --cf " + k.cf
+	}
+	if k.at != "" {
+		flags += fmt.Sprintf(" --at '%s'", k.at)
 	}
 	scan := fmt.Sprintf("kv scan '%s' --limit 5%s", shown, flags)
 	if strings.HasPrefix(shown, "-") {

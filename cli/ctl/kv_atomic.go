@@ -84,7 +84,11 @@ func (k *kv) countCommand() *cobra.Command {
 			q := kvclient.Scan{Receipts: kvclient.IsReceipt(bounds[0]) || kvclient.IsReceipt(bounds[1])} // as in `kv scan`
 			q.Range = keyrange.Prefix(bounds[0]).Intersect(keyrange.Range{Start: bounds[1], End: bounds[2]})
 			return k.withClient(cmd, func(ctx context.Context, c *kvclient.Client) error {
-				s, err := c.Snapshot(ctx, kvclient.Level{})
+				at, err := k.pastTimestamp(ctx, c, k.at)
+				if err != nil {
+					return err
+				}
+				s, err := c.Snapshot(ctx, kvclient.Level{At: at})
 				if err != nil {
 					return err
 				}

@@ -54,8 +54,8 @@ plain number such as -5. Text is written as it is, also what a spreadsheet runs:
 choose it only for data that you trust, or for other programs.
 
 Of transactions the file is a snapshot: all that was committed when the export
-began. Raw keys have no versions: they are read page by page, and what is written
-meanwhile may be in the file or not.
+began, or at --at. Raw keys have no versions: they are read page by page, and what
+is written meanwhile may be in the file or not.
 
 A key with a TTL is written with its deadline, for which a CSV has a third column if
 keys of the range can expire. The keys of leases, such as locks, are left out.`,

@@ -105,7 +105,7 @@ type GC struct {
 	// only clients run it, because they may keep more versions: see `shoal ctl gc`.
 	Enable bool `toml:"enable"`
 	// LifeTime is the least time for which old versions stay readable. Transactions that run for longer are
-	// ended. It must be at least one minute.
+	// ended. It must be at least one minute. `shoal ctl gc keep` replaces it.
 	LifeTime config.Duration `toml:"life-time"`
 }
 

@@ -25,6 +25,16 @@ func (c *Client) Collect(ctx context.Context, keep time.Duration) (res api.GCRun
 	return res, c.doAt(ctx, http.MethodPost, api.OwnPrefix+"/gc/run", api.GCRequest{Keep: keep.String()}, &res)
 }
 
+// SetLifeTime sets how long old versions stay readable: a duration such as "24h", or api.DefaultLifeTime.
+func (c *Client) SetLifeTime(ctx context.Context, keep string) (res api.GCRun, err error) {
+	return res, c.doAt(ctx, http.MethodPost, api.OwnPrefix+"/gc/keep", api.GCRequest{Keep: keep}, &res)
+}
+
+// RecordRevert records a revert in the audit log.
+func (c *Client) RecordRevert(ctx context.Context, r api.Revert) error {
+	return c.doAt(ctx, http.MethodPost, api.OwnPrefix+"/reverts", r, new(string))
+}
+
 // ResumeCollecting makes the scheduler run gc again, after a client ran it.
 func (c *Client) ResumeCollecting(ctx context.Context) (res api.GCRun, err error) {
 	return res, c.doAt(ctx, http.MethodPost, api.OwnPrefix+"/gc/resume", nil, &res)

@@ -6,11 +6,14 @@ import (
 	"time"
 )
 
-// GCRequest starts gc now.
+// GCRequest starts gc now, or sets the life time of old versions.
 type GCRequest struct {
 	// Keep is how far back in time data stays readable, such as "10m".
 	Keep string `json:"keep"`
 }
+
+// DefaultLifeTime as GCRequest.Keep returns to the life time in the configuration file of the leader.
+const DefaultLifeTime = "default"
 
 // GCRun describes the scheduler's current or latest run of gc, and the safe points.
 type GCRun struct {
@@ -31,6 +34,9 @@ type GCRun struct {
 	Txn   uint64 `json:"txn_safe_point"`
 	Heard uint64 `json:"stores_safe_point"`
 	GC    uint64 `json:"gc_safe_point"`
+	// LifeTime is how far back in time the scheduler's own runs keep data readable, such as "10m0s". A scheduler
+	// of release 0.7.0 omits it.
+	LifeTime string `json:"life_time,omitempty"`
 	// Collector is the client that runs gc in place of the scheduler, if there is one.
 	Collector *Collector `json:"collector,omitempty"`
 	// Now is the time of the scheduler's clock, by which barriers expire. Timestamp is the latest timestamp,

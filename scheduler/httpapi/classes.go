@@ -69,6 +69,8 @@ func ownClasses() audit.Classes {
 		"POST /data/keyspaces":                audit.ChangeOf(api.OwnPrefix + "/data"),
 		"POST /defrag":                        audit.Change,
 		"POST /gc/run":                        audit.Change,
+		"POST /gc/keep":                       audit.Change,
+		"POST /reverts":                       audit.Change,
 		"POST /backups/report":                audit.Routine,
 		"POST /backups/forget":                audit.Change,
 		"POST /backups/restored":              audit.Change,

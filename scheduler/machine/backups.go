@@ -132,7 +132,7 @@ func (t *Term) InterruptedBackups(at Now) (list []api.Barrier) {
 		})
 		renewed := t.TTL(b, at) > int64((api.BackupFor-backupRenewedBy)/time.Second)
 		if strings.HasPrefix(b.ServiceID, api.BackupBarrier) && !complete && !renewed &&
-			b.SafePoint+timestamp.Span(t.gcConfig.LifeTime) < at.Timestamp {
+			b.SafePoint+timestamp.Span(t.LifeTime()) < at.Timestamp {
 			list = append(list, b)
 		}
 	}

@@ -87,13 +87,13 @@ func (t *Term) RaiseSafePoint(to uint64, at Now) *Save {
 //
 // In a cluster with keyspaces, a client that runs gc resolves the locks of its own keyspace only, and does
 // not know how far back the others read. So its request moves the txn safe point no nearer to the present
-// than GCConfig.LifeTime, and never the GC safe point. That follows when the scheduler has resolved the locks
+// than the life time, and never the GC safe point. That follows when the scheduler has resolved the locks
 // of all regions itself (gc_run.go).
 func (t *Term) wished(to uint64, at Now) uint64 {
 	if t.data != registration.KeyspaceData {
 		return to
 	}
-	return max(t.safe.txn, min(to, at.Timestamp-min(at.Timestamp, timestamp.Span(t.gcConfig.LifeTime))))
+	return max(t.safe.txn, min(to, at.Timestamp-min(at.Timestamp, timestamp.Span(t.LifeTime()))))
 }
 
 // AdvanceGCSafePoint raises the GC safe point. The caller has resolved all locks below it. In a cluster with

@@ -24,7 +24,7 @@ const (
 	// GCEvery is the interval at which AdvanceGC is called.
 	GCEvery = time.Second
 	// runEvery is the interval between two runs, and firstRunAfter the time before a term's first run. A shorter
-	// GCConfig.LifeTime replaces them. A scan steps over the keys that were deleted within the life time and
+	// life time replaces them. A scan steps over the keys that were deleted within the life time and
 	// this interval together.
 	runEvery, firstRunAfter = 3 * time.Minute, 10 * time.Minute
 	// leaveToClients is the time after a recovery of lost schedulers in which the scheduler begins no run by
@@ -34,7 +34,8 @@ const (
 
 // GCConfig configures gc.
 type GCConfig struct {
-	// Enable starts runs automatically. LifeTime is how far back in time data stays readable.
+	// Enable starts runs automatically. LifeTime is how far back in time data stays readable, unless an
+	// administrator has set another life time (gc_keep.go).
 	Enable   bool
 	LifeTime time.Duration
 }
@@ -66,7 +67,7 @@ func (t *Term) GCRun() GCRun { return t.gcRun }
 // the locks of transactions below GCRun.Point, and calls EndGC.
 func (t *Term) AdvanceGC(at Now) (*Save, error) {
 	c := &t.gcRun
-	t.jumps.observe(at, t.gcConfig.LifeTime)
+	t.jumps.observe(at, t.LifeTime())
 	switch {
 	case !t.data.HasTransactions(), t.emptying.number != 0:
 	case c.Step == api.TellStores && t.HeardPoint() >= c.Point:
@@ -75,7 +76,7 @@ func (t *Term) AdvanceGC(at Now) (*Save, error) {
 		t.GCWaits(t.silentStoreBelow(c.Point))
 	case t.GCDue(at):
 		skipped := timestamp.Elapsed(at.Timestamp, t.leases.CaughtUp) // by a recovery, before this term
-		return t.BeginGC(t.gcConfig.LifeTime+t.jumps.sum+skipped, at)
+		return t.BeginGC(t.LifeTime()+t.jumps.sum+skipped, at)
 	}
 	return nil, nil
 }
@@ -103,7 +104,7 @@ func (t *Term) BeginGC(keep time.Duration, at Now) (*Save, error) {
 		target++ // gc keeps a record exactly at its safe point, and the last commit may be there
 	}
 	reached, blocker := t.safe.within(max(target, t.safe.txn), at)
-	next := at.Now.Add(min(runEvery, t.gcConfig.LifeTime))
+	next := at.Now.Add(min(runEvery, t.LifeTime()))
 	if t.gcRun.due.After(next) { // clients still have time to set their barriers again
 		next = t.gcRun.due
 	}

@@ -39,6 +39,7 @@ type Loader struct {
 	access     access.Table
 	tokens     []api.Token
 	collector  collectorRecords
+	lifeTime   time.Duration
 	backups    backups
 	origin     api.Origin
 	leases     leaseMarks
@@ -119,6 +120,8 @@ func (l *Loader) Take(key string, value []byte) (err error) {
 		err = l.settings.load(key, value)
 	case key == collectorKey, key == clientCollectsKey, key == BootstrapTimeKey:
 		err = l.collector.load(key, value)
+	case key == lifeTimeKey:
+		err = json.Unmarshal(value, &l.lifeTime)
 	case key == txnPointKey, strings.HasPrefix(key, gcKey):
 		err = l.safe.load(key, value)
 	}
@@ -170,7 +173,8 @@ func (l *Loader) Term(at Now) (*Term, *Save) {
 	t.leases = newLeases(l.leases, ts.Latest(at))
 	t.safe.calendar = calendar{at.Wall, at.Now}
 	t.collector = l.collector.client(t.safe.txn)
-	t.gcRun.due = at.Now.Add(max(min(firstRunAfter, l.cfg.GC.LifeTime), l.collector.pause(at)))
+	t.lifeTime = l.lifeTime
+	t.gcRun.due = at.Now.Add(max(min(firstRunAfter, t.LifeTime()), l.collector.pause(at)))
 	if err := t.begin(&l.cfg, at.Now); err != nil {
 		l.Outdated = append(l.Outdated, err)
 	}

@@ -106,6 +106,7 @@ type Term struct {
 	safe      safePoints
 	// gcConfig configures gc, and gcRun is the current run; see gc_run.go.
 	gcConfig GCConfig
+	lifeTime time.Duration // 0 unless an administrator has set it
 	gcRun    GCRun
 	jumps    jumps
 	// collector is the client that runs gc in place of the scheduler, or nil; see collector.go.

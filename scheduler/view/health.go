@@ -73,6 +73,7 @@ func Examine(l Leader, members []api.MemberHealth, refusals ...access.Refusal) a
 	e.collector(v)
 	e.failedGC(v)
 	e.interruptedBackups(v)
+	e.interruptedReverts(v)
 	e.expiredLocks(v.Stores(), at.Now)
 	e.longWaits(v.Stores(), at.Now)
 	e.throttledKeyspaces(v.Stores(), at.Now)

@@ -14,8 +14,8 @@ import (
 )
 
 // A revert needs the rows of a moment in the order of their keys. The full backup has that order, but the log
-// has the order of time, and may not fit into memory. So a State reads the log once for each window: the least
-// keys whose last changes fit into windowBytes. Most logs need one window.
+// has the order of time, and may not fit into memory. So a State reads the log once for each window: the
+// least keys whose last changes fit into windowBytes. Most logs need one window.
 
 // windowBytes limits the memory of a window, and changeCost is that of a change beside its key and value.
 const windowBytes, changeCost = 48 << 20, 128
@@ -91,7 +91,8 @@ func (s *State) Rows(ctx context.Context, keys keyrange.Range, visit func(key, v
 				return changed, nil
 			default:
 				w.changes.DeleteMin()
-				if changed = bytes.Equal(next.Key, key); !next.Delete {
+				changed = bytes.Equal(next.Key, key)
+				if !next.Delete {
 					err = visit(next.Key, next.Value)
 				}
 			}

@@ -59,8 +59,8 @@ type comparison struct {
 	Compared
 	cluster snapshot
 	found   func([]Difference) error
-	// batch has the keys that may differ, and size is their size. rewritten are those rows of the batch that have
-	// the source's value from a later write, which may have changed only the expiry.
+	// batch has the keys that may differ, and size is their size. rewritten are those rows of the batch that
+	// have the source's value from a later write, which may have changed only the expiry.
 	batch     []Difference
 	size      int
 	rewritten []keyclient.Row
@@ -128,7 +128,8 @@ func (c *comparison) compareRow(ctx context.Context, key, value []byte, present 
 }
 
 func (c *comparison) count(key, value []byte) {
-	if c.rows, c.bytes = c.rows+1, c.bytes+len(key)+len(value); c.rows == progressRows {
+	c.rows, c.bytes = c.rows+1, c.bytes+len(key)+len(value)
+	if c.rows == progressRows {
 		c.reportProgress()
 	}
 }
@@ -156,7 +157,8 @@ func (c *comparison) flush(ctx context.Context) error {
 		}
 	}
 	batch := c.batch
-	if c.batch, c.size, c.rewritten = nil, 0, nil; len(batch) == 0 {
+	c.batch, c.size, c.rewritten = nil, 0, nil
+	if len(batch) == 0 {
 		return nil
 	}
 	return c.found(batch)
@@ -195,8 +197,8 @@ func (c *comparison) compareExpiries(ctx context.Context) error {
 	})
 }
 
-// withoutEnded returns a copy of a batch that wants no key whose deadline has passed in the snapshot, or whose
-// lease has ended. It also returns the number of such keys.
+// withoutEnded returns a copy of a batch that wants no key whose deadline has passed in the snapshot, or
+// whose lease has ended. It also returns the number of such keys.
 func (s snapshot) withoutEnded(ctx context.Context, batch []Difference) (kept []Difference, ended int, err error) {
 	var leases []lease.ID
 	for _, d := range batch {

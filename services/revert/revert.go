@@ -15,6 +15,9 @@
 //	compare.go  the differences between a source and a snapshot
 //	past.go     the cluster's snapshots as a source
 //	write.go    the transactions
+//	job.go      an administrator's revert, which holds gc, survives an interruption, and checks its result
+//	plan.go     the differences in a temporary file
+//	feed.go     what a job learns from the change feed
 package revert
 
 import (
