@@ -138,6 +138,9 @@ func (r *run) startNeighbours() error {
 	if !r.plan.Cluster.Neighbours {
 		return nil
 	}
+	if err := r.startReverter(); err != nil {
+		return err
+	}
 	all := r.plan.keys()
 	for _, name := range []string{"before", "after", either(r.plan.Cluster.Keyspace, "", tenant)} {
 		db, err := r.open(name)

@@ -58,6 +58,8 @@ type run struct {
 	raw      *rawNeighbour // nil without neighbours
 	// helpers are the goroutines that end with ctx.
 	helpers sync.WaitGroup
+	// reverting is set once the reverter runs.
+	reverting bool
 
 	// progress counts the calls and steps of the run that have ended.
 	progress atomic.Int64
