@@ -78,12 +78,12 @@ func TestSchedule(t *testing.T) {
 	said, stop := serve(t, pd, url, s)
 	said.await(t, "is good", 1)
 	s.Host = "second"
-	standby, stopStandby := serve(t, pd, url, s)
-	standby.await(t, "on first does the same work: this one is a standby", 1)
-	stopStandby()
+	spare, stopSpare := serve(t, pd, url, s)
+	spare.await(t, "on first does the same work: this one is a spare", 1)
+	stopSpare()
 	said.await(t, "has expired", 1)
 	stop()
-	require.NotContains(t, standby.String(), "writing generation")
+	require.NotContains(t, spare.String(), "writing generation")
 	require.Regexp(t, `The last backup to s3://backups/p\?endpoint=\S+ is .* old, and its log is .* behind\.`, ctl(t, "health"))
 	expired := generationsIn(t, url, "expired")[1].Generation
 	require.NotEmpty(t, server.Names("p/"+expired))

@@ -112,7 +112,7 @@ func TestServiceWithoutALog(t *testing.T) {
 }
 
 // The restore of a keyspace stops only the backups of that keyspace. The service of another keyspace is no
-// standby.
+// spare.
 func TestBackupsBesideAnotherKeyspace(t *testing.T) {
 	pd, place := newCluster(t), t.TempDir()
 	interruptLoad(t, pd, sampleBackups+"transactional", "shop")

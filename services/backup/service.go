@@ -85,8 +85,8 @@ type service struct {
 	good uint64
 	// failures has the last error of each activity that has not succeeded since.
 	failures map[string]string
-	// standby is set while another service reports to the scheduler.
-	standby bool
+	// spare is set while another service reports to the scheduler.
+	spare bool
 }
 
 // Serve runs a schedule until ctx ends. It repeats what fails, and returns an error only if the place belongs
@@ -107,7 +107,7 @@ func Serve(ctx context.Context, c *Cluster, place *storage.Place, o Schedule) er
 	s.logs.stopAll()
 	watching.Wait()
 	if refusal != nil {
-		s.standby, s.failures = false, map[string]string{"backup": api.BackupRefusal + refusal.Error()}
+		s.spare, s.failures = false, map[string]string{"backup": api.BackupRefusal + refusal.Error()}
 	}
 	s.report(context.WithoutCancel(ctx))
 	return refusal
@@ -164,7 +164,7 @@ func (s *service) work(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.setStandby(false)
+	s.setSpare(false)
 	for _, o := range seen.dead {
 		_ = s.place.Delete(ctx, o) // it has no effect on backups
 	}
@@ -185,8 +185,8 @@ func (s *service) work(ctx context.Context) error {
 	})
 }
 
-// awaitVacancy is a standby until no other service works. Unless the command line is confirmed, the other
-// service's first generation may show that this service is no standby for it.
+// awaitVacancy is a spare until no other service works. Unless the command line is confirmed, the other
+// service's first generation may show that this service is no spare for it.
 func (s *service) awaitVacancy(ctx context.Context, r *run, confirmed bool) (sighting, error) {
 	var first *rival
 	seen, err := r.begin(ctx, func(other *rival) (err error) {
@@ -197,10 +197,10 @@ func (s *service) awaitVacancy(ctx context.Context, r *run, confirmed bool) (sig
 		}
 		if first == nil || first.Name != other.Name {
 			first = other
-			s.Say(other.Error() + ": this one is a standby")
+			s.Say(other.Error() + ": this one is a spare")
 		}
 		// The other may have been killed, and the log must not wait until that is certain.
-		s.standBy(ctx, other.Modified.After(first.Modified) && other.silent < 3*renewEvery/2)
+		s.waitAsSpare(ctx, other.Modified.After(first.Modified) && other.silent < 3*renewEvery/2)
 		return nil
 	})
 	if err == nil && first != nil { // the other service may have got a new key meanwhile
@@ -209,16 +209,16 @@ func (s *service) awaitVacancy(ctx context.Context, r *run, confirmed bool) (sig
 	return seen, err
 }
 
-func (s *service) setStandby(on bool) (changed bool) {
+func (s *service) setSpare(on bool) (changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	changed, s.standby = s.standby != on, on
+	changed, s.spare = s.spare != on, on
 	return changed
 }
 
-// standBy keeps the log unless the other service is known to be alive.
-func (s *service) standBy(ctx context.Context, alive bool) {
-	s.setStandby(alive)
+// waitAsSpare keeps the log unless the other service is known to be alive.
+func (s *service) waitAsSpare(ctx context.Context, alive bool) {
+	s.setSpare(alive)
 	if alive {
 		s.logs.stopAll()
 		return

@@ -98,7 +98,7 @@ func (l *logs) stopAll() {
 	l.running.Wait()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.service.isStandby() {
+	if l.service.isSpare() {
 		l.kept = nil
 	}
 }
@@ -261,10 +261,10 @@ func (l *logs) describe(r *api.BackupReport) {
 	}
 }
 
-func (s *service) isStandby() bool {
+func (s *service) isSpare() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.standby
+	return s.spare
 }
 
 // watch reviews the logs, and reports to the scheduler. It begins with a pause: a service that refuses its
@@ -294,5 +294,5 @@ func (s *service) describe() api.BackupReport {
 
 // report reports whether the scheduler has the service's state, or gets it from another one.
 func (s *service) report(ctx context.Context) bool {
-	return s.isStandby() || s.Report(ctx, s.describe())
+	return s.isSpare() || s.Report(ctx, s.describe())
 }

@@ -14,7 +14,7 @@ import (
 // sweepEvery is how often a service looks for generations to delete.
 const sweepEvery = time.Hour
 
-// repeat does a job whenever wake receives, and from the first time on also at an interval. A standby skips
+// repeat does a job whenever wake receives, and from the first time on also at an interval. A spare skips
 // the job.
 func (s *service) repeat(ctx context.Context, activity string, wake <-chan struct{}, every time.Duration,
 	job func(context.Context) error,
@@ -28,7 +28,7 @@ func (s *service) repeat(ctx context.Context, activity string, wake <-chan struc
 		case <-due:
 		}
 		due = time.After(every)
-		if s.isStandby() {
+		if s.isSpare() {
 			continue
 		}
 		err := job(ctx)
