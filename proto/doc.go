@@ -9,6 +9,7 @@
 // # Services
 //
 //	shoal.Backup   streams and sums a region's rows, with kvproto's messages (proto/backup)
+//	shoal.Fence    makes a store send a heartbeat at once (proto/backup)
 //	shoal.GC       names the ranges that have no old locks, with kvproto's messages (proto/gc)
 //	shoal.Replica  calls between the hosts of package replica (replica/service.go)
 //
@@ -40,6 +41,7 @@
 // A client of change feeds can also request the features shoal-raw and shoal-keyspace (kv/server/cdc).
 // It demands a closed timestamp with a NotifyTxnStatus that has a checkpoint, and its store passes that on
 // with a CheckLeader without terms (kv/closed/demand.go).
-// The requests for leases name themselves in Context.RequestSource (proto/receipt).
+// The requests for leases name themselves in Context.RequestSource (proto/receipt), and so do those of a
+// fence's holder (proto/registration). A standby adds a timestamp to the answers of Tso (scheduler/api).
 // Package proto/feature decides which formats a cluster of mixed releases may use.
 package proto

@@ -51,6 +51,8 @@ type Options struct {
 	Keyspace string
 	// CommitTS is the timestamp of transactions' rows that have none. If it is 0, Open requests a new one.
 	CommitTS uint64
+	// Source is the Context.RequestSource of all requests.
+	Source string
 	// Progress is called when more rows are visible, by one goroutine at a time. It may be nil.
 	Progress func(rows int, bytes int64)
 	// RetryTimeout is how long the rows of one region may fail before the load ends; by default two minutes.

@@ -135,6 +135,7 @@ func (l *load) fill(ctx context.Context, at client.Region, rows []Row) error {
 
 func (l *Loader) context(at client.Region, to *metapb.Peer) *kvrpcpb.Context {
 	c := &kvrpcpb.Context{ClusterId: l.cluster.ID(), RegionId: at.Meta.Id, RegionEpoch: at.Meta.RegionEpoch, Peer: to}
+	c.RequestSource = l.opts.Source
 	if len(l.prefix) > 0 {
 		c.ApiVersion, c.KeyspaceId = keyspace.V2, l.keyspace
 	}

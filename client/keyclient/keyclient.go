@@ -47,7 +47,8 @@ import (
 // Env is a client's way to a cluster, to time and to randomness. Each method returns soon after ctx has
 // ended.
 type Env interface {
-	// Timestamp returns a timestamp that the scheduler issues after the call began, and to nobody else.
+	// Timestamp returns a timestamp that the scheduler issues after the call began, and to nobody else. On a
+	// standby it returns the end of the last round, with which the stores accept no commit.
 	Timestamp(ctx context.Context) (uint64, error)
 	// Locate makes one attempt to look up the region of a stored key. The leader may be nil.
 	Locate(ctx context.Context, stored []byte) (r *metapb.Region, leader *metapb.Peer, err error)

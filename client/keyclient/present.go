@@ -6,6 +6,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
@@ -41,7 +42,10 @@ func (c *Client) getWithoutTimestamp(ctx context.Context, key []byte) (row Row, 
 	case resp.Error.GetLocked() != nil:
 		return row, false, nil
 	case resp.Error != nil:
-		return row, false, call.keyFailure(resp.Error)
+		if err = call.keyFailure(resp.Error); errcode.Of(err) == errcode.Disabled { // a standby needs a timestamp
+			return row, false, nil
+		}
+		return row, false, err
 	case resp.CommitTs == 0:
 		return row, false, nil
 	case resp.NotFound:

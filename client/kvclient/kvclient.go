@@ -15,6 +15,7 @@ import (
 
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/internal/conn"
@@ -48,8 +49,8 @@ type Options struct {
 	// KnowsSafePoint is for a caller that follows the cluster's state, and sets the SafePoint of each Level.
 	// Otherwise the client asks the scheduler.
 	KnowsSafePoint bool
-	// Restores is for a restore. It writes the keys that
-	// expire apart from their bindings.
+	// Restores is for a restore. It writes the keys that expire apart from their bindings, and gets new
+	// timestamps also on a standby.
 	Restores bool
 	// Wrap may return an Env that observes the requests. It may be nil.
 	Wrap func(keyclient.Env) keyclient.Env
@@ -86,6 +87,7 @@ func Open(ctx context.Context, cluster *client.Cluster, o Options) (_ *Client, e
 	if c.conn, err = conn.Open(opening, cluster, cmp.Or(o.Grace, defaultGrace)); err != nil {
 		return nil, schedulerError(err)
 	}
+	c.conn.Restores = o.Restores
 	config, err := c.configure(opening, o)
 	if err != nil {
 		c.conn.Close(ctx)
@@ -105,7 +107,7 @@ func Open(ctx context.Context, cluster *client.Cluster, o Options) (_ *Client, e
 	}
 	if !o.Raw {
 		c.safePoint = func(ctx context.Context) (uint64, error) { return c.askSafePoint(ctx, o) }
-		c.closed = newClosedPoller(c.conn.Scheduler().GetAllStores, c.closedOn, c.safePoint)
+		c.closed = newClosedPoller(c.storesToPoll, c.closedOn, c.safePoint)
 	}
 	return c, nil
 }
@@ -138,6 +140,13 @@ func (c *Client) configure(ctx context.Context, o Options) (config keyclient.Con
 		_, err = c.conn.Timestamp(ctx)
 	}
 	return config, err
+}
+
+// storesToPoll lists the stores. It also gets a timestamp, from which a client that makes only stale reads
+// learns that the cluster has become a standby.
+func (c *Client) storesToPoll(ctx context.Context) ([]*metapb.Store, error) {
+	_, _ = c.conn.Timestamp(ctx) // the list fails for the same reasons
+	return c.conn.Scheduler().GetAllStores(ctx)
 }
 
 // closedOn returns a store's closed timestamp for the client's keys.

@@ -94,7 +94,8 @@ func (c *Client) Snapshot(ctx context.Context, l Level) (Snapshot, error) {
 		return Snapshot{TS: l.At, Stale: l.Stale, Age: c.age(l.At)}, c.checkPast(ctx, l.At)
 	case l.Stale:
 		ts := c.closed.least(ctx, l.SafePoint)
-		if age := c.age(ts); ts != 0 && (l.MaxStale == 0 || age <= l.MaxStale) {
+		// On a standby, a closed timestamp may be in the middle of a round.
+		if age := c.age(ts); ts != 0 && !c.conn.Standby() && (l.MaxStale == 0 || age <= l.MaxStale) {
 			return Snapshot{TS: ts, Stale: true, Age: age}, nil
 		}
 	}

@@ -30,7 +30,7 @@ const (
 	Throttled
 	// Denied means that a grant is missing.
 	Denied
-	// Disabled means that an administrator has disabled the keyspace.
+	// Disabled means that an administrator has disabled the keyspace, or fenced the cluster.
 	Disabled
 	// NoKeyspace means that the keyspace does not exist.
 	NoKeyspace

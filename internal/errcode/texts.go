@@ -16,11 +16,11 @@ var texts = []struct {
 	{TooLarge, regexp.MustCompile(`max [a-z ]+ exceeded, size: |is too large: the limit is `)},
 	{Full, regexp.MustCompile(`keyspace \\?"[^"]*" is full: `)},
 	{Throttled, regexp.MustCompile(`keyspace \\?"[^"]*" is above its limit of `)},
-	{TooOld, regexp.MustCompile(`GC life time is shorter than transaction duration`)},
+	{TooOld, regexp.MustCompile(`GC life time is shorter than transaction duration|began before the standby was promoted`)},
 	{KeyMode, regexp.MustCompile(`Key mode mismatched with the request mode|cannot be used outside of a keyspace`)},
 	{NoKeyspace, regexp.MustCompile(`keyspace does not exist`)},
 	{Denied, regexp.MustCompile(`permission denied: (a certificate |certificate |\S+ is for the stores |\\?")`)},
-	{Disabled, regexp.MustCompile(`keyspace \\?"[^"]*" is disabled`)},
+	{Disabled, regexp.MustCompile(`keyspace \\?"[^"]*" is disabled|the cluster's fence rejects `)},
 	{OtherData, regexp.MustCompile(`Api version in request does not match|a cluster holds one kind|` +
 		`does not serve transactions|ttl is not enabled`)},
 	{OldStore, regexp.MustCompile(`^this request is not supported by this server$`)},

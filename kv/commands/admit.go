@@ -44,7 +44,7 @@ type Applicant struct {
 	// version 1. It is 0 for a request that every kind of data allows.
 	Version keyspace.Layout
 	Mode    keyspace.Mode
-	// Source is the purpose that the sender states (quota_leases.go).
+	// Source is the purpose that the sender states (quota_leases.go, fence.go).
 	Source string
 	// Rights are those of the sender; nil if it may do everything.
 	Rights *access.Rights
@@ -58,8 +58,8 @@ type Applicant struct {
 	Misdirected bool
 	// Alone is set unless the request counts in the load of a stream, which has its own limit for memory.
 	Alone bool
-	// Splits is set for a split of a region.
-	Splits bool
+	// Splits is set for a split of a region, and Present for a read without a timestamp.
+	Splits, Present bool
 	// Staged is set for a row of a bulk load. The rates apply only to the request that makes the rows
 	// visible: all replicas receive the rows, and a load would never end if they rejected it one after the
 	// other.
@@ -117,6 +117,11 @@ func (g *Gate) Admit(ctx context.Context, q *Applicant) (a Admission, err error)
 		if a.AsReader, err = g.checkGrants(q, &uses); err != nil {
 			return a, err
 		}
+	}
+	if ofHolder, err := g.CheckFence(q); err != nil {
+		return a, err
+	} else if ofHolder { // a standby must also follow the keyspaces that are disabled, full or throttled
+		table = nil
 	}
 	whole := uses.Whole() && (q.Rights != nil || table != nil)
 	if a.NeedsRegion = whole && q.Region == nil; whole && q.Region != nil {

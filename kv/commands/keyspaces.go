@@ -12,7 +12,8 @@ import (
 )
 
 // Restrictions are what the scheduler has told a store about keyspaces: which are disabled or deleted, and
-// which have limits. A store registers before it serves, so they hold from its first request on.
+// which have limits. They also have the cluster's fence (fence.go). A store registers before it serves, so
+// they hold from its first request on.
 type Restrictions struct {
 	// Now reads a monotonic clock.
 	Now func() time.Duration
@@ -20,6 +21,7 @@ type Restrictions struct {
 	Refused func(keyspace string, limit Limit)
 
 	table atomic.Pointer[KeyspaceTable]
+	fence atomic.Pointer[Fence]
 }
 
 // KeyspaceTable is the immutable content of Restrictions. nil restricts nothing.
@@ -42,6 +44,7 @@ func (r *Restrictions) Table() *KeyspaceTable {
 
 // Hear uses an answer of the scheduler.
 func (r *Restrictions) Hear(c *registration.Cluster) {
+	r.hearFence(c.Fence)
 	next := &KeyspaceTable{deleted: c.Deleted(), closed: make(map[uint32]error), quotas: make(map[uint32]*quota)}
 	for _, k := range c.Keyspaces {
 		if k.Disabled || k.Limits != (registration.KeyspaceLimits{}) {

@@ -20,7 +20,7 @@ func (n *Node) describeWithActivity() registration.Store {
 		self.Load = n.describeLoad()
 		self.LacksMemory = n.memory.persistsAt(time.Now())
 		self.Stuck = n.prober.stuckFor() > 0
-		self.ExpiredLockOwner = n.server.ExpiredLockOwner()
+		self.ExpiredLockOwner, self.Fence = n.server.ExpiredLockOwner(), n.server.ConfirmedFence()
 		self.Load.LongWaits = registration.HasLongWaits(a.Contended)
 		self.Load.Throttled = n.keyspaces.throttled.take(monotonic())
 	}

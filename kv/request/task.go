@@ -191,6 +191,9 @@ func (t *Task) Latched() bool { return len(t.needs.Latches) > 0 }
 // Blind reports whether the task needs neither latches nor a snapshot: its first step is Write or Answer.
 func (t *Task) Blind() bool { return !t.needs.Snapshot && !t.Latched() }
 
+// Present reports whether the task reads without a timestamp.
+func (t *Task) Present() bool { return t.needs.Present }
+
 // FindsLocks reports whether the task searches for all locks of its region, which may take long.
 func (t *Task) FindsLocks() bool { return t.index.findsLocks }
 

@@ -50,7 +50,7 @@ func (s *Server) prepare(ctx context.Context, r *received, refusal error, alone 
 		return
 	}
 	q := r.applicant()
-	q.Claims, q.Alone = t.Latched() || t.Blind(), alone
+	q.Claims, q.Alone, q.Present = t.Latched() || t.Blind(), alone, t.Present()
 	q.Leader, q.Misdirected = t.Target.RegionID, !s.meant(t.Target.StoreID)
 	if rules := s.access.rules(); rules != nil {
 		q.Rights = s.access.rightsFor(rules, s.access.Security.CallerOf(ctx), !r.mayBeOfMember() && !q.Misdirected)
@@ -89,13 +89,20 @@ func (st *stream) admitPoint(from *callerBatch, c *frame) (reads *commands.Bucke
 }
 
 // checkAgain checks the keys of tasks before their writes. They may have waited, for example for a lock,
-// since before the cluster reserved the keys of keyspaces.
+// since before the cluster reserved the keys of keyspaces, or changed its fence.
 func (s *Server) checkAgain(tasks []*request.Task) error {
+	fenced := s.deps.Restrictions.Fence() != nil
 	for _, t := range tasks {
-		if r := t.Owner.(*received); r.admitted.Unreserved {
-			if q := r.applicant(); s.gate.CheckModes(&q) != nil {
-				return service.ErrReserved
-			}
+		r := t.Owner.(*received)
+		if !r.admitted.Unreserved && !fenced {
+			continue
+		}
+		q := r.applicant()
+		if r.admitted.Unreserved && s.gate.CheckModes(&q) != nil {
+			return service.ErrReserved
+		}
+		if _, err := s.gate.CheckFence(&q); err != nil {
+			return errFenceChanged
 		}
 	}
 	return nil

@@ -102,6 +102,7 @@ func NewGRPC(s *Server, config GRPCConfig) *GRPC {
 	import_sstpb.RegisterImportSSTServer(g.grpc, s.ingests())
 	deadlock.RegisterDeadlockServer(g.grpc, &deadlockService{deadlocks: s.deadlocks})
 	backup.Register(g.grpc, s.backups())
+	backup.RegisterHeartbeat(g.grpc, s.deps.RequestHeartbeat)
 	gc.Register(g.grpc, s)
 	cdcpb.RegisterChangeDataServer(g.grpc, s.changes)
 	grpc_health_v1.RegisterHealthServer(g.grpc, healthService{g.health, config.Missing, s})

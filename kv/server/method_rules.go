@@ -47,7 +47,7 @@ var methodRules = func() map[string]methodRule {
 			"tikvpb.Tikv":            "UnsafeDestroyRange SplitRegion",
 			"import_sstpb.ImportSST": "RawWrite Write Ingest MultiIngest",
 		},
-		adminsOnly | routine: {"shoal.Backup": "Read Sum"},
+		adminsOnly | routine: {"shoal.Backup": "Read Sum", "shoal.Fence": "Heartbeat"},
 		anyone: {
 			"tikvpb.Tikv":            "IsAlive GetStoreSafeTS GetHealthFeedback",
 			"import_sstpb.ImportSST": "SwitchMode GetMode",

@@ -86,6 +86,8 @@ type Store struct {
 	Refusals []access.Refusal `json:"refusals,omitempty"`
 	// Grants is the fingerprint of the grants that the store follows.
 	Grants string `json:"grants,omitempty"`
+	// Fence is the latest Fence.Epoch after which no earlier write can take effect in the store.
+	Fence uint64 `json:"fence,omitempty"`
 	// Safeguards is nil until the store has reported in this term.
 	Safeguards *Safeguards `json:"safeguards,omitempty"`
 	// Archived are the keyspaces that are being deleted, and whose requests the store rejects. Purged are those
@@ -154,6 +156,8 @@ type Cluster struct {
 	DeletedKeyspaces KeyspaceIDs `json:"deleted_keyspaces,omitempty"`
 	// Access has the grants of certificates and the revoked keys, if there are any.
 	Access *access.Table `json:"access,omitempty"`
+	// Fence is nil if the cluster has never had one.
+	Fence *Fence `json:"fence,omitempty"`
 	// Collector is the process that runs gc: SchedulerCollects, or the address of a client.
 	Collector string `json:"collector,omitempty"`
 	// CatchUp is set only in the answers to the heartbeats of a store that is catching up.

@@ -25,4 +25,6 @@ type Health struct {
 	// of an earlier release.
 	Backups []Backup `json:"backups,omitzero"`
 	Leases  Leases   `json:"leases,omitzero"`
+	// Fence is nil unless the cluster is a standby, or fenced.
+	Fence *FenceStatus `json:"fence,omitempty"`
 }

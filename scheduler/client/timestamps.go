@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"runtime"
+	"strconv"
 	"sync"
 
 	"github.com/pingcap/errors"
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/shoal-kv/shoal/internal/timestamp"
+	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
 // maxBatch limits the timestamps of one request.
@@ -35,10 +37,16 @@ type timestamps struct {
 
 type batch struct {
 	count uint32
-	// last or err is set when done is closed.
+	// The answer or err is set when done is closed.
 	done chan struct{}
-	last uint64
-	err  error
+	answer
+	err error
+}
+
+// answer has the last timestamp of a batch. If the cluster is a standby, readAt is its api.Progress.ReadAt.
+type answer struct {
+	last, readAt uint64
+	standby      bool
 }
 
 // NextTimestamp is GetTimestamp for a client with many concurrent callers, who share their requests.
@@ -46,22 +54,39 @@ func (c *Client) NextTimestamp(ctx context.Context) (uint64, error) { return c.N
 
 // NextTimestamps is NextTimestamp for count consecutive timestamps. It returns the last of them.
 func (c *Client) NextTimestamps(ctx context.Context, count int) (last uint64, err error) {
+	a, err := c.awaitTimestamps(ctx, count)
+	return a.last, err
+}
+
+// ReadTimestamp is NextTimestamp, unless the cluster is a standby. It then returns the timestamp of the last
+// finished round, or 0 before the first one.
+func (c *Client) ReadTimestamp(ctx context.Context) (ts uint64, standby bool, err error) {
+	a, err := c.awaitTimestamps(ctx, 1)
+	if a.standby {
+		return a.readAt, true, err
+	}
+	return a.last, false, err
+}
+
+func (c *Client) awaitTimestamps(ctx context.Context, count int) (a answer, _ error) {
 	if count < 1 || count > maxBatch {
-		return 0, errors.Errorf("a request has between 1 and %d timestamps, not %d", maxBatch, count)
+		return a, errors.Errorf("a request has between 1 and %d timestamps, not %d", maxBatch, count)
 	}
 	for {
 		b, place, joined := c.timestamps.join(uint32(count))
 		select {
 		case <-b.done:
 			if joined || b.err != nil {
-				return b.last - uint64(b.count-place), b.err
+				a = b.answer
+				a.last -= uint64(b.count - place)
+				return a, b.err
 			}
 		case <-ctx.Done():
 			c.timestamps.mu.Lock()
 			defer c.timestamps.mu.Unlock()
-			return 0, cmp.Or(c.timestamps.failure, context.Cause(ctx))
+			return a, cmp.Or(c.timestamps.failure, context.Cause(ctx))
 		case <-c.ctx.Done():
-			return 0, errors.New("the client of the scheduler is closed")
+			return a, errors.New("the client of the scheduler is closed")
 		}
 	}
 }
@@ -97,19 +122,19 @@ func (c *Client) serveTimestamps() {
 		b := t.next
 		t.next = nil
 		t.mu.Unlock()
-		b.last, b.err = callOn(c.ctx, c, func(attempt context.Context, conn *grpc.ClientConn) (uint64, error) {
-			last, err := c.requestTimestamps(attempt, conn, b.count)
+		b.answer, b.err = callOn(c.ctx, c, func(attempt context.Context, conn *grpc.ClientConn) (answer, error) {
+			a, err := c.requestTimestamps(attempt, conn, b.count)
 			t.mu.Lock()
 			defer t.mu.Unlock()
 			t.failure = err
-			return last, err
+			return a, err
 		})
 		close(b.done)
 	}
 }
 
-// requestTimestamps makes one attempt, and returns the last of count consecutive timestamps.
-func (c *Client) requestTimestamps(attempt context.Context, conn *grpc.ClientConn, count uint32) (_ uint64, err error) {
+// requestTimestamps makes one attempt to get count consecutive timestamps.
+func (c *Client) requestTimestamps(attempt context.Context, conn *grpc.ClientConn, count uint32) (a answer, err error) {
 	t := &c.timestamps
 	streamCtx := c.ctx
 	if t.conn != conn {
@@ -123,17 +148,23 @@ func (c *Client) requestTimestamps(attempt context.Context, conn *grpc.ClientCon
 	}
 	var res *pdpb.TsoResponse
 	if err == nil {
-		_ = t.stream.Send(&pdpb.TsoRequest{Header: c.header(), Count: count}) // Recv returns the reason of a failure
+		header := &pdpb.RequestHeader{ClusterId: c.clusterID, CallerComponent: api.StandbyReader}
+		_ = t.stream.Send(&pdpb.TsoRequest{Header: header, Count: count}) // Recv returns the reason of a failure
 		res, err = t.stream.Recv()
 	}
 	if err == nil && res.Count != count {
 		err = errors.Errorf("the scheduler has issued %d timestamps instead of %d", res.Count, count)
 	}
+	if note := res.GetHeader().GetError(); err == nil && note != nil && note.Type == pdpb.ErrorType_OK {
+		a.standby = true
+		a.readAt, err = strconv.ParseUint(note.Message, 10, 64)
+	}
 	if err != nil {
 		t.closeStream()
-		return 0, err
+		return answer{}, err
 	}
-	return timestamp.Compose(res.Timestamp.GetPhysical(), res.Timestamp.GetLogical()), nil
+	a.last = timestamp.Compose(res.Timestamp.GetPhysical(), res.Timestamp.GetLogical())
+	return a, nil
 }
 
 func (t *timestamps) closeStream() {

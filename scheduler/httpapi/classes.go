@@ -47,6 +47,7 @@ func ownClasses() audit.Classes {
 		"GET /gc":                  audit.Monitor,
 		"GET /contention":          audit.Monitor,
 		"GET /data":                audit.Monitor,
+		"GET /fence":               audit.Monitor,
 
 		"GET /access":        audit.Admin,
 		"GET /audit":         audit.Admin,
@@ -72,6 +73,8 @@ func ownClasses() audit.Classes {
 		"POST /backups/report":                audit.Routine,
 		"POST /backups/forget":                audit.Change,
 		"POST /backups/restored":              audit.Change,
+		"POST /fence":                         audit.Change,
+		"POST /fence/report":                  audit.Routine,
 		"POST /gc/resume":                     audit.Change,
 		"POST /leases/use":                    audit.TeamRoutine,
 		"POST /leases/use/{name}":             audit.TeamRoutine,

@@ -179,11 +179,12 @@ func (t *Term) SuspendLeases(q api.SuspendLeases, at Now) (*Save, error) {
 	return t.saveMarks(marks), nil
 }
 
-// planSweeps determines the keyspaces that must be swept. The stores reject all requests of a disabled one.
+// planSweeps determines the keyspaces that must be swept. The stores reject all requests of a disabled one,
+// and all writes of a fenced cluster.
 func (t *Term) planSweeps(now time.Time) {
 	before := t.leases.sweeps
 	t.leases.sweeps = nil
-	if len(t.leases.ByName) == 0 || !t.data.HasTransactions() {
+	if len(t.leases.ByName) == 0 || !t.data.HasTransactions() || t.fence.State.Closed() {
 		return
 	}
 	t.leases.sweeps = make(map[api.LeaseMark]leaseSweep)

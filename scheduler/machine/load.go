@@ -41,6 +41,7 @@ type Loader struct {
 	collector  collectorRecords
 	backups    backups
 	origin     api.Origin
+	fence      api.Fence
 	leases     leaseMarks
 	now        time.Time
 	// Outdated has regions that other regions have replaced (regions are saved later than their heartbeats), and
@@ -92,6 +93,8 @@ func (l *Loader) Take(key string, value []byte) (err error) {
 		l.data = registration.Data(value)
 	case key == originKey:
 		err = json.Unmarshal(value, &l.origin)
+	case key == fenceKey:
+		err = json.Unmarshal(value, &l.fence)
 	case key == tokensKey:
 		err = json.Unmarshal(value, &l.tokens)
 	case key == leasesKey:
@@ -152,6 +155,7 @@ func (l *Loader) Term(at Now) (*Term, *Save) {
 			all.Ops = append(all.Ops, l.leases.op())
 		}
 		l.ids += forcedIDs
+		all.Ops = append(all.Ops, l.doubtProgress()...)
 	}
 	inherited, unfit := l.settings.inherit(&l.cfg.Schedule)
 	if all.Ops = append(all.Ops, inherited...); unfit != nil {
@@ -166,7 +170,7 @@ func (l *Loader) Term(at Now) (*Term, *Save) {
 		emptying:  dataChange{number: l.emptying.number, since: at.Now},
 		reserving: dataChange{number: l.reserving.number, since: at.Now},
 	}
-	t.tokens, t.origin = l.tokens, l.origin
+	t.tokens, t.origin, t.fence = l.tokens, l.origin, fence{Fence: l.fence, heard: at.Now}
 	t.leases = newLeases(l.leases, ts.Latest(at))
 	t.safe.calendar = calendar{at.Wall, at.Now}
 	t.collector = l.collector.client(t.safe.txn)

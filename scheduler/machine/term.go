@@ -120,6 +120,8 @@ type Term struct {
 	// backups are the destinations of backups: see backups.go.
 	backups backups
 	origin  api.Origin
+	// fence is the cluster's fence: see fence.go.
+	fence fence
 	// leases has the marks of the keyspaces with leases: see leases.go.
 	leases leases
 	// access are the grants: see access.go.

@@ -25,7 +25,7 @@ func (t *Term) ClusterLevel() registration.Cluster {
 	c := registration.Cluster{
 		Known: feature.Latest, Finished: t.finished, Data: t.data, Emptying: t.emptying.number, Keyspaces: t.toldKeyspaces(),
 		Access: t.toldAccess(), DeletedKeyspaces: t.spaces.deleted,
-		Reserving: t.reserving.number, Reserved: t.reserved(),
+		Reserving: t.reserving.number, Reserved: t.reserved(), Fence: t.toldFence(),
 	}
 	if t.data.HasTransactions() {
 		c.TxnSafePoint, c.GCSafePoint = t.safe.txn, min(t.safe.gc, t.HeardPoint())

@@ -76,6 +76,10 @@ var stateGauges = []struct {
 		"shoal_log_backup_lag_seconds",
 		"Age of the changes that `shoal ctl backup --log` has kept, also after the command has ended; 0 without one.", nil,
 	},
+	{"shoal_fenced", "1 while the cluster rejects writes because it is a standby or fenced, else 0.", nil},
+	{"shoal_standby_lag_seconds", "Age of the source's state that a standby has; 0 for other clusters.", nil},
+	{"shoal_standby_applied_timestamp_seconds", "Time of the source's state that a standby has.", nil},
+	{"shoal_standby_stalled", "1 while a standby has no follower, or its follower reports an error, else 0.", nil},
 	{"shoal_keyspace_size_bytes", "Estimated size of one replica of a keyspace, with old versions.", []string{"keyspace"}},
 	{"shoal_keyspace_keys", "Estimated number of a keyspace's keys, with old versions.", []string{"keyspace"}},
 	{"shoal_keyspace_regions", "Number of a keyspace's regions.", []string{"keyspace"}},
@@ -264,6 +268,7 @@ func (t leader) showTerm(show show) {
 	show("pd_cluster_tso_gap_millionseconds", float64(ahead.Milliseconds()), "global")
 	show("shoal_gc_client_silence_seconds", t.CollectorSilence().Seconds())
 	t.showBackups(show)
+	t.showFence(show)
 	t.showLeases(show)
 	show("pd_lease_local_ttl_remaining_seconds", max(0, now.LeaseEnd.Sub(now.Now).Seconds()))
 	for kind, value := range t.clusterStatus() {

@@ -127,6 +127,7 @@ func (t *term) Act(f func(*machine.Term, machine.Now) error) error {
 
 // Change implements httpapi.Leader.
 func (t *term) Change(f func(*machine.Term, machine.Now) (*machine.Save, error)) error {
+	defer t.publishStandby()
 	return t.sequencer.change(func(at machine.Now) (*machine.Save, error) { return f(t.machine, at) })
 }
 

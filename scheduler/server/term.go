@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pingcap/errors"
+	"github.com/pingcap/kvproto/pkg/pdpb"
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/proto/access"
@@ -44,6 +45,8 @@ type term struct {
 	health   health
 	rules    atomic.Pointer[cachedRules]
 	running  sync.WaitGroup
+	// standbyHeader is nil unless the cluster is a standby (standby.go).
+	standbyHeader atomic.Pointer[pdpb.ResponseHeader]
 }
 
 // newTerm loads the durable data and starts the term's goroutines. They end when the leadership is lost.
@@ -123,6 +126,7 @@ func (t *term) load(ctx context.Context, recovered bool, cfg machine.Config) err
 	}
 	m.Cluster.ShareRoutes(&t.routes)
 	t.machine, t.timestamps.machine = m, m.Timestamps
+	t.publishStandby()
 	_, err = t.timestamp(1) // so that now has a timestamp from the beginning
 	return err
 }

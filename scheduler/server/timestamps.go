@@ -154,7 +154,7 @@ func (s *tsoStream) answer(req *pdpb.TsoRequest) error {
 	switch {
 	case err == nil:
 		t.metrics.TSOAnswered(req.GetCount(), began)
-		return s.stream.Send(&pdpb.TsoResponse{Header: t.header(), Count: req.GetCount(), Timestamp: ts})
+		return s.stream.Send(&pdpb.TsoResponse{Header: t.timestampHeader(req.GetHeader()), Count: req.GetCount(), Timestamp: ts})
 	case status.Code(err) != codes.Unavailable:
 		return err
 	}

@@ -90,6 +90,7 @@ func Examine(l Leader, members []api.MemberHealth, refusals ...access.Refusal) a
 	e.nextStarts(all)
 	e.encryption(all)
 	e.restores(v)
+	e.fence(v)
 	e.leases(v)
 	e.keyspaces(v)
 	e.lockedOut(v, refusals)

@@ -17,7 +17,7 @@ func (e *examination) restores(v View) {
 	at := v.Now()
 	v.Read(func(m *machine.Term) {
 		for _, b := range m.Barriers(at) {
-			if strings.HasPrefix(b.ServiceID, api.RestoreBarrier) {
+			if strings.HasPrefix(b.ServiceID, api.RestoreBarrier) && b.ServiceID != api.StandbyBarrier {
 				e.restore(b.ServiceID, api.RestoreFor-time.Duration(m.TTL(b, at))*time.Second, at.Now)
 			}
 		}

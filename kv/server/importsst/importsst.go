@@ -189,6 +189,7 @@ func (l *ingestion) begin(ctx context.Context, c *kvrpcpb.Context, meta *import_
 			c.ApiVersion = keyspace.V2
 		}
 	}
+	l.like.Source = c.GetRequestSource()
 	q := l.like
 	q.Version, q.Claims, q.Alone, q.Rights = c.GetApiVersion(), true, true, l.Host.Rights(ctx)
 	if q.Version == keyspace.V2 { // a refusal names the keyspace
@@ -280,6 +281,7 @@ func (i *Service) MultiIngest(ctx context.Context, req *import_sstpb.MultiIngest
 	at, tables, err := ingestOf(req)
 	if err == nil { // the rows were checked when they arrived, but they may replace others of the region
 		q := commands.Applicant{Version: req.Context.GetApiVersion(), Writes: true, Key: req.Ssts[0].GetRange().GetStart()}
+		q.Source = req.Context.GetRequestSource()
 		for _, t := range tables {
 			q.Uses.Adds += int(min(t.Bytes, math.MaxInt32))
 		}

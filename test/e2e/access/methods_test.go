@@ -35,6 +35,7 @@ var (
 		"tikvpb.Tikv":            "UnsafeDestroyRange SplitRegion",
 		"import_sstpb.ImportSST": "RawWrite Write Ingest MultiIngest",
 		"shoal.Backup":           "Read Sum",
+		"shoal.Fence":            "Heartbeat",
 	}
 )
 
