@@ -116,7 +116,7 @@ environment variable ` + endpointsVariable + `, or where "shoal playground" has 
 		recoverCommand(opts),
 		upgradeCommand(opts), gcCommand(opts), dataCommand(opts), keyspaceCommand(opts), accessCommand(opts),
 		watchCommand(opts), auditLogCommand(opts), leaseCommand(opts), lockCommand(opts), lockGuardCommand(),
-		debugCommand(opts), backupCommand(opts), restoreCommand(opts),
+		debugCommand(opts), backupCommand(opts), restoreCommand(opts), promoteCommand(opts), fenceCommand(opts),
 	)
 	opts.wrapCommands(cmd)
 	return cmd, opts

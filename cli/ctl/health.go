@@ -94,7 +94,7 @@ func (o *options) showHealth(w io.Writer, h api.Health) error {
 	if h.Next != "" {
 		text += "Next: " + o.commands("`"+h.Next+"`") + "\n"
 	}
-	text += backupLines(h.Backups)
+	text += standbyLine(h.Fence) + backupLines(h.Backups)
 	var a account
 	a.conclude(h.Findings)
 	_, err := io.WriteString(w, text+o.points(h.Findings, h.Now)+o.advice(a.Do))

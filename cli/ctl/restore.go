@@ -28,6 +28,7 @@ type restores struct {
 	fromCluster                  uint64
 	check, quiet, allowGaps      bool
 	permanent                    bool
+	follow, withoutRaw           bool
 	// move is nil without --prefix.
 	move *backup.Move
 	// unfinished is set if the target has rows of an interrupted restore, perhaps of an earlier generation.
@@ -75,10 +76,11 @@ func restoreCommand(opts *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore URL [LATER...]",
 		Short: "Load a backup into an empty cluster, keyspace or prefix",
-		Long:  restoreHelp,
+		Long:  restoreHelp + followHelp,
 		Example: `  shoal ctl restore s3://backups/shoal --with config,placement,grants
   shoal ctl restore s3://backups/shoal --until "2026-01-31 14:59:00"
   shoal ctl restore s3://backups/shoal --until "2026-01-31 14:59:00" --prefix orders/ --to-prefix old/orders/
+  shoal ctl restore s3://backups/shoal --follow --with config,placement
   shoal ctl restore /backup/monday /backup/tuesday
   shoal ctl restore /backup/monday --keyspace shop
   shoal ctl restore /backup/monday --until backup --quiet -o json
@@ -108,6 +110,7 @@ func restoreCommand(opts *options) *cobra.Command {
 		cmd.MarkFlagsMutuallyExclusive("check", other)
 	}
 	cmd.MarkFlagsMutuallyExclusive("check", "prefix", "with")
+	r.followFlags(cmd)
 	return cmd
 }
 
@@ -122,6 +125,8 @@ func (r *restores) checkFlags(given func(flag string) bool) (err error) {
 		}
 	}
 	switch {
+	case r.withoutRaw && !r.follow:
+		return errors.New("--without-raw-keys is for --follow")
 	case !given("prefix") && (given("to-prefix") || given("to-keyspace") || r.permanent):
 		return errors.New(`--to-prefix, --to-keyspace and --permanent are for --prefix; --prefix "" selects all keys`)
 	case !given("prefix"):
@@ -167,6 +172,9 @@ func (r *restores) run(cmd *cobra.Command, args []string) (err error) {
 	ctx, stop := r.interruptible(cmd)
 	defer stop()
 	defer saveMemory()()
+	if r.follow {
+		return r.followAsStandby(ctx, cmd, args, places[0])
+	}
 	if r.check {
 		return r.checkBackups(ctx, cmd, places)
 	}

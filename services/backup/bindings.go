@@ -122,6 +122,10 @@ func (r *restoring) outdate(ctx context.Context, all savedBindings, selects func
 	if r.Changes == nil {
 		return nil
 	}
+	return r.outdateByLog(ctx, all, selects, prefix)
+}
+
+func (r *restoring) outdateByLog(ctx context.Context, all savedBindings, selects func(space) bool, prefix []byte) error {
 	err := r.Changes.bySpace(ctx, r.Until, func(keyspace string, row Row) error {
 		if selects(space{keyspace: keyspace}) {
 			all.add(keyspace, row, prefix)
@@ -181,7 +185,73 @@ func (r *restoring) deleteOutdated(ctx context.Context) error {
 	if err := r.outdate(ctx, all, r.selects, nil); err != nil {
 		return err
 	}
-	_, err = r.inRounds(ctx, commitAgain, func(uint64, uint64) {}, func(write func(string, Row) error) error {
+	return r.deleteBindings(ctx, all)
+}
+
+// deleteOutdatedOfRound is deleteOutdated for a round of a standby, which has written to some keyspaces. It
+// reads only the bindings of the round's keys.
+func (r *restoring) deleteOutdatedOfRound(ctx context.Context, written []string) error {
+	all := make(savedBindings)
+	for _, keyspace := range written {
+		expires := false
+		err := r.scan(ctx, keyspace, lease.Bindings(), func(kvclient.Row) bool {
+			expires = true
+			return false
+		})
+		if err == nil && expires {
+			err = r.addBindingsOfChanges(ctx, keyspace, all)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if all.empty() {
+		return nil
+	}
+	if err := r.outdateByLog(ctx, all, r.selects, nil); err != nil {
+		return err
+	}
+	return r.deleteBindings(ctx, all)
+}
+
+// addBindingsOfChanges adds the bindings that the cluster has for the keys that the log changes in a keyspace.
+func (r *restoring) addBindingsOfChanges(ctx context.Context, keyspace string, all savedBindings) error {
+	client, err := r.openKeys(ctx, keyspace)
+	if err != nil {
+		return err
+	}
+	defer client.Close(ctx)
+	now, err := r.timestamp(ctx)
+	if err != nil {
+		return err
+	}
+	var keys [][]byte
+	read := func(ctx context.Context) error {
+		rows, err := client.LeaseStore().Get(ctx, now, keys)
+		for _, row := range rows {
+			all.add(keyspace, Row{Key: row.Key, Value: row.Value}, nil)
+		}
+		keys = nil
+		return err
+	}
+	err = r.Changes.bySpace(ctx, r.Until, func(in string, row Row) error {
+		if in == keyspace && !row.Delete && !kvclient.IsReceipt(row.Key) {
+			keys = append(keys, lease.BindingKey(row.Key))
+		}
+		if len(keys) < batchRows {
+			return nil
+		}
+		return atRate(ctx, read)
+	})
+	if err != nil {
+		return err
+	}
+	return atRate(ctx, read)
+}
+
+// deleteBindings deletes those of some bindings that are outdated.
+func (r *restoring) deleteBindings(ctx context.Context, all savedBindings) error {
+	_, err := r.inRounds(ctx, commitAgain, func(uint64, uint64) {}, func(write func(string, Row) error) error {
 		for keyspace, saved := range all {
 			for _, key := range saved.Deletions() {
 				if err := write(r.target(space{keyspace: keyspace}).keyspace, Row{Key: key, Delete: true}); err != nil {

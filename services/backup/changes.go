@@ -51,6 +51,8 @@ type Changes struct {
 	gaps     []watch.Gap
 	deleted  deletions
 	damage   *damage
+	// after is the timestamp up to which a standby has the changes, or 0 (changes_tail.go).
+	after uint64
 }
 
 // chunk is a listed chunk, with what is known of its content once it is inspected.
@@ -61,6 +63,9 @@ type chunk struct {
 	bad       error
 	gaps      []watch.Gap
 	keyspaces []api.Keyspace
+	// newest is its greatest commit timestamp. replayed is set if it has nothing above Changes.after.
+	newest   uint64
+	replayed bool
 }
 
 // segment is the part of a run that has the commits in (after, until].
@@ -95,26 +100,17 @@ func OpenChanges(ctx context.Context, m *Manifest) (*Changes, error) {
 	if err != nil {
 		return nil, err
 	}
-	var withGaps []*chunk
 	for _, o := range listing {
-		name, isChunk := parseChunkName(o.Name)
-		if !isChunk && !strings.HasSuffix(o.Name, changesSuffix) {
-			continue
-		}
-		if err := c.place.CheckKey(o); err != nil {
-			return nil, err
-		}
-		if !isChunk {
+		if strings.HasSuffix(o.Name, changesSuffix) {
+			if err := c.place.CheckKey(o); err != nil {
+				return nil, err
+			}
 			c.files.objects = append(c.files.objects, o)
-			continue
 		}
-		k, last := &chunk{chunkName: name, object: o}, len(c.runs)-1
-		if last < 0 || c.runs[last][0].from != k.from || c.runs[last][0].run != k.run {
-			c.runs, last = append(c.runs, nil), last+1
-		}
-		if c.runs[last] = append(c.runs[last], k); k.hasGaps {
-			withGaps = append(withGaps, k)
-		}
+	}
+	withGaps, err := c.addChunks(listing)
+	if err != nil {
+		return nil, err
 	}
 	if err := c.files.read(ctx, func([]*cdcpb.Event_Row) error { return nil }); err != nil {
 		return nil, err
@@ -128,6 +124,32 @@ func OpenChanges(ctx context.Context, m *Manifest) (*Changes, error) {
 			return c, nil
 		}
 	}
+}
+
+// addChunks adds the chunks of a listing that follow the known ones of their runs. It returns those with gaps.
+func (c *Changes) addChunks(listing []storage.Object) (withGaps []*chunk, _ error) {
+	for _, o := range listing {
+		name, isChunk := parseChunkName(o.Name)
+		if !isChunk {
+			continue
+		}
+		if err := c.place.CheckKey(o); err != nil {
+			return nil, err
+		}
+		k := &chunk{chunkName: name, object: o}
+		i, found := slices.BinarySearchFunc(c.runs, k, func(run []*chunk, k *chunk) int {
+			return cmp.Or(cmp.Compare(run[0].from, k.from), cmp.Compare(run[0].run, k.run))
+		})
+		if !found {
+			c.runs = slices.Insert(c.runs, i, nil)
+		} else if run := c.runs[i]; o.Name <= run[len(run)-1].object.Name {
+			continue
+		}
+		if c.runs[i] = append(c.runs[i], k); k.hasGaps {
+			withGaps = append(withGaps, k)
+		}
+	}
+	return withGaps, nil
 }
 
 func (c *Changes) chunks() []*chunk { return slices.Concat(c.runs...) }
@@ -260,6 +282,11 @@ func (c *Changes) inspect(ctx context.Context, chunks []*chunk) error {
 			c.deleted.learn(&h)
 		}
 		k.inspected, k.bad, k.gaps, k.keyspaces = true, err, appendGaps(nil, rows), keyspaces
+		for _, row := range rows {
+			if row.Type == cdcpb.Event_COMMITTED {
+				k.newest = max(k.newest, row.CommitTs)
+			}
+		}
 		return nil
 	})
 	c.plan()
@@ -269,7 +296,7 @@ func (c *Changes) inspect(ctx context.Context, chunks []*chunk) error {
 // needed returns the chunks that a restore of a timestamp reads.
 func (c *Changes) needed(until uint64) (chunks []*chunk) {
 	for i := range c.segments {
-		chunks = append(chunks, c.segments[i].upTo(until)...)
+		chunks = append(chunks, c.unreplayed(&c.segments[i], until)...)
 	}
 	return chunks
 }
@@ -410,7 +437,7 @@ func (c *Changes) Torn() string {
 func (c *Changes) each(ctx context.Context, until uint64, take func(Row) error) error {
 	between := func(after, until uint64, rows []*cdcpb.Event_Row) error {
 		for _, row := range rows {
-			if row.CommitTs <= after || row.CommitTs > until {
+			if row.CommitTs <= max(after, c.after) || row.CommitTs > until {
 				continue
 			}
 			deleted := row.OpType == cdcpb.Event_Row_DELETE
@@ -428,7 +455,7 @@ func (c *Changes) each(ctx context.Context, until uint64, take func(Row) error) 
 		return errors.Errorf("a file in %s has changed since it was opened", c.place)
 	}
 	for _, s := range c.segments {
-		err := c.fetch(ctx, s.upTo(until), func(_ *chunk, read func() (chunkHeader, []*cdcpb.Event_Row, error)) error {
+		err := c.fetch(ctx, c.unreplayed(&s, until), func(_ *chunk, read func() (chunkHeader, []*cdcpb.Event_Row, error)) error {
 			_, rows, err := read()
 			if err != nil {
 				return err

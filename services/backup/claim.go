@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -22,7 +23,7 @@ func (c *Cluster) claim(ctx context.Context, kind registration.Data) error {
 	first := keyrange.Range{End: []byte{0}}
 	return c.serve(ctx, first, func() {}, func(ctx context.Context, at *replica) error {
 		store, to := tikvpb.NewTikvClient(at.ClientConn), at.request.Context
-		to.ReplicaRead = false
+		to.ReplicaRead, to.RequestSource = false, keyclient.Source(ctx)
 		if kind == registration.KeyspaceData {
 			to.ApiVersion = keyspace.V2
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/shoal-kv/shoal/client/bulk"
+	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
@@ -16,7 +17,7 @@ func (c *Cluster) ByIngest() Load {
 			return c.ByPuts()(ctx, p)
 		}
 		loader, err := bulk.Open(ctx, c.conn, bulk.Options{
-			Txn: p.Data == registration.TxnData, Keyspace: p.Keyspace,
+			Txn: p.Data == registration.TxnData, Keyspace: p.Keyspace, Source: keyclient.Source(ctx),
 			Progress: func(rows int, bytes int64) { p.Progress(uint64(rows), uint64(bytes)) },
 		})
 		if err != nil {

@@ -33,7 +33,7 @@ func (r *restoring) findKeyspaces(ctx context.Context) error {
 // checkEnabled returns an error if the stores would reject the rows of a keyspace.
 func (r *restoring) checkEnabled() error {
 	for _, k := range r.wanted() {
-		if r.disabled[k.Name] {
+		if r.disabled[k.Name] && !r.forStandby {
 			return errors.Errorf("keyspace %q is disabled in the cluster, and gets no rows: `shoal ctl keyspace enable %s` changes that",
 				k.Name, k.Name)
 		}

@@ -30,13 +30,8 @@ func (c *Cluster) settle(ctx context.Context, keys keyrange.Range, at uint64) er
 			return err
 		}
 		sweep, undecided := gc.NewReaderSweep(at, now, keys.Start, keys.End), false
-		for sweep.Next() != nil {
-			step, cancel := context.WithTimeout(ctx, retryTimeout)
-			err := c.client.Keys().Advance(step, sweep)
-			cancel()
-			if err != nil {
-				return errors.Annotate(err, "the locks of transactions cannot be resolved")
-			}
+		if err := c.runSweep(ctx, sweep); err != nil {
+			return err
 		}
 		if keys.Start, keys.End, undecided = sweep.Undecided(); !undecided {
 			return nil
@@ -45,6 +40,18 @@ func (c *Cluster) settle(ctx context.Context, keys keyrange.Range, at uint64) er
 			return ctx.Err()
 		}
 	}
+}
+
+func (c *Cluster) runSweep(ctx context.Context, sweep *gc.Sweep) error {
+	for sweep.Next() != nil {
+		step, cancel := context.WithTimeout(ctx, retryTimeout)
+		err := c.client.Keys().Advance(step, sweep)
+		cancel()
+		if err != nil {
+			return errors.Annotate(err, "the locks of transactions cannot be resolved")
+		}
+	}
+	return nil
 }
 
 // lockPause is the pause before the locks of undecided transactions are read again.

@@ -22,6 +22,7 @@
 //	prefix.go      a restore of one prefix into a running cluster
 //	settings.go    settings, placement rules and grants
 //	generation.go  the backups of a schedule; retention.go deletes them, and service.go makes them
+//	standby.go     a restore that continues with the log until a promotion
 //	choice.go      which generation restores a moment; catalog.go reads what that decision needs
 package backup
 

@@ -25,6 +25,9 @@ type job struct {
 
 // selects reports whether the restore loads a space of the backup.
 func (r *restoring) selects(from space) bool {
+	if r.forStandby {
+		return from.data != registration.RawData
+	}
 	m := r.chain[0]
 	return r.Keyspace == "" || m.Data != registration.KeyspaceData || m.Keyspace != "" || from.keyspace == r.Keyspace
 }

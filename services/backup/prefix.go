@@ -129,6 +129,9 @@ func (p *moving) chooseTarget(context.Context) error {
 // checkTarget returns an error if the cluster cannot take the rows.
 func (p *moving) checkTarget(ctx context.Context) error {
 	cluster, err := p.pd.Cluster(ctx)
+	if err == nil {
+		err = checkUnfenced(&cluster)
+	}
 	if err != nil {
 		return err
 	}

@@ -83,27 +83,15 @@ type restoring struct {
 	logged bool
 	// expires is the unix time from which on the first loaded key may have expired.
 	expires int64
+	// forStandby is set if the caller holds the fence of a standby. The restore then leaves raw keys out.
+	forStandby bool
 }
 
 // Restore loads a result of OpenChain into an empty cluster or keyspace.
 func Restore(ctx context.Context, c *Cluster, chain []*Manifest, o RestoreOptions) (done Restored, err error) {
 	r := &restoring{RestoreOptions: o, Cluster: c, chain: chain, expires: math.MaxInt64}
-	err = inOrder(ctx, r.chooseKeyspace, r.checkCluster, r.checkSettings, r.findLogs, r.endOthers, r.prepare)
-	if err != nil {
+	if done, err = r.loadAll(ctx); err != nil {
 		return done, err
-	}
-	if err := r.rewind(ctx); err != nil {
-		return done, err
-	}
-	done = Restored{Keyspace: r.Keyspace}
-	if done.Total, err = r.loadAndCompare(ctx); err != nil {
-		return done, err
-	}
-	done.Expired, done.Deleted = totalOf(r.parts()).Expiring.Rows-done.Total.Expiring.Rows, r.deletedNames()
-	if r.held().HasTransactions() {
-		if done.Changes, err = r.replay(ctx); err != nil {
-			return done, err
-		}
 	}
 	// A waiting backup service begins as soon as the mark is gone. If the cluster's history began after that
 	// backup's timestamp, its log would be refused as too old.
@@ -118,6 +106,23 @@ func Restore(ctx context.Context, c *Cluster, chain []*Manifest, o RestoreOption
 		return done, err
 	}
 	return done, r.record(ctx, since)
+}
+
+// loadAll is the part of a restore that writes rows. It leaves the restore's mark.
+func (r *restoring) loadAll(ctx context.Context) (done Restored, err error) {
+	err = inOrder(ctx, r.chooseKeyspace, r.checkCluster, r.checkSettings, r.findLogs, r.endOthers, r.prepare, r.rewind)
+	if err != nil {
+		return done, err
+	}
+	done = Restored{Keyspace: r.Keyspace}
+	if done.Total, err = r.loadAndCompare(ctx); err != nil {
+		return done, err
+	}
+	done.Expired, done.Deleted = totalOf(r.parts()).Expiring.Rows-done.Total.Expiring.Rows, r.deletedNames()
+	if r.held().HasTransactions() {
+		done.Changes, err = r.replay(ctx)
+	}
+	return done, err
 }
 
 // inOrder runs steps until one fails.
@@ -199,6 +204,9 @@ func (r *restoring) mark() mark { return mark{backup: r.chain[0].ID, keyspace: r
 func (r *restoring) checkCluster(ctx context.Context) error {
 	cluster, err := r.pd.Cluster(ctx)
 	if err != nil {
+		return err
+	}
+	if err := checkUnfenced(&cluster); err != nil && !r.forStandby {
 		return err
 	}
 	if err := r.checkKind(ctx, cluster.Data); err != nil {

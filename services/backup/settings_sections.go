@@ -339,6 +339,7 @@ func (c *Cluster) awaitConfirmation(ctx context.Context) error {
 		if time.Since(began) > retryTimeout {
 			return errors.Errorf("the stores %v have not confirmed the grants", now.Unconfirmed)
 		}
+		c.requestHeartbeats(ctx, now.Unconfirmed)
 		wait.Sleep(ctx, 4*firstPause)
 		if err = ctx.Err(); err == nil {
 			now, err = c.pd.Access(ctx)

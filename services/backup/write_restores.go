@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
 // A cluster that is being restored has only a part of its rows, and a backup of them would pass every check.
@@ -17,6 +19,9 @@ import (
 type restoringError struct{ mark mark }
 
 func (e restoringError) Error() string {
+	if e.mark.String() == api.StandbyBarrier {
+		return "the cluster is a standby, and can be backed up only after `shoal ctl promote`"
+	}
 	return fmt.Sprintf("a restore has not ended, so a backup would lack rows: finish the restore, or give it up with "+
 		"`shoal ctl gc drop-barrier %s`", e.mark)
 }

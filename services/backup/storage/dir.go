@@ -138,7 +138,7 @@ func (d directory) open(ctx context.Context, name string, _ int64) (File, error)
 	return localFile{f, info.Size()}, nil
 }
 
-func (d directory) list(ctx context.Context, prefix string, deep bool) (all []Object, err error) {
+func (d directory) list(ctx context.Context, prefix, after string, deep bool) (all []Object, err error) {
 	entries, err := os.ReadDir(d.path(prefix))
 	if stderrors.Is(err, fs.ErrNotExist) {
 		return nil, ctx.Err()
@@ -148,6 +148,9 @@ func (d directory) list(ctx context.Context, prefix string, deep bool) (all []Ob
 	}
 	for _, e := range entries {
 		if isPartial(e.Name()) || e.Name() == "lost+found" { // a file system has it at its root
+			continue
+		}
+		if e.Type().IsRegular() && e.Name() <= after {
 			continue
 		}
 		info, err := os.Stat(d.path(prefix + e.Name())) // follows links
@@ -160,7 +163,11 @@ func (d directory) list(ctx context.Context, prefix string, deep bool) (all []Ob
 		case !deep:
 			all = append(all, Object{Name: e.Name() + "/"})
 		case e.IsDir(): // no link: its target is not ours to delete
-			below, err := d.list(ctx, prefix+e.Name()+"/", true)
+			rest, within := strings.CutPrefix(after, e.Name()+"/")
+			if !within {
+				rest = ""
+			}
+			below, err := d.list(ctx, prefix+e.Name()+"/", rest, true)
 			if err != nil {
 				return nil, err
 			}

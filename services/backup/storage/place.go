@@ -36,8 +36,9 @@ type objects interface {
 	// open returns a reader of an object that never changes.
 	open(ctx context.Context, name string, size int64) (File, error)
 	// list returns all objects below a prefix, which is empty or ends with a slash. Unless deep is set, it
-	// returns one entry for each subdirectory. The names lack the prefix.
-	list(ctx context.Context, prefix string, deep bool) ([]Object, error)
+	// returns one entry for each subdirectory. The names lack the prefix. It may omit the objects whose names
+	// are not above after.
+	list(ctx context.Context, prefix, after string, deep bool) ([]Object, error)
 	// remove deletes an object. A missing one is no error.
 	remove(ctx context.Context, name string) error
 	// prune deletes what interrupted writes have left below a prefix, and empty directories.
@@ -211,13 +212,18 @@ func (p *Place) Open(ctx context.Context, name string, stored int64) (File, erro
 
 // List returns the objects and the subdirectories of the place, in the order of their names. The result is
 // complete, or there is an error. A directory that does not exist is empty.
-func (p *Place) List(ctx context.Context) ([]Object, error) { return p.list(ctx, false) }
+func (p *Place) List(ctx context.Context) ([]Object, error) { return p.list(ctx, "", false) }
 
 // Walk is like List, but returns the objects in the subdirectories in place of those.
-func (p *Place) Walk(ctx context.Context) ([]Object, error) { return p.list(ctx, true) }
+func (p *Place) Walk(ctx context.Context) ([]Object, error) { return p.list(ctx, "", true) }
 
-func (p *Place) list(ctx context.Context, deep bool) ([]Object, error) {
-	all, err := p.objects.list(ctx, p.prefix, deep)
+// WalkAfter is like Walk, but may omit the objects up to a name, which saves requests.
+func (p *Place) WalkAfter(ctx context.Context, name string) ([]Object, error) {
+	return p.list(ctx, name, true)
+}
+
+func (p *Place) list(ctx context.Context, after string, deep bool) ([]Object, error) {
+	all, err := p.objects.list(ctx, p.prefix, after, deep)
 	if err != nil {
 		return nil, err
 	}

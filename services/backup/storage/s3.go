@@ -191,8 +191,11 @@ func (b *bucket) readAt(ctx context.Context, name string, p []byte, at int64) er
 }
 
 // list continues behind the last name after a failed page.
-func (b *bucket) list(ctx context.Context, prefix string, deep bool) (all []Object, err error) {
+func (b *bucket) list(ctx context.Context, prefix, after string, deep bool) (all []Object, err error) {
 	last := ""
+	if after != "" {
+		last = prefix + after
+	}
 	err = b.retry(ctx, "list", prefix, func() (bool, error) {
 		from := last
 		options := minio.ListObjectsOptions{Prefix: prefix, Recursive: deep, StartAfter: from}
