@@ -210,6 +210,14 @@ groups:
           summary: '`shoal ctl backup --log` has stopped, is behind or has a gap. `shoal ctl health` shows which, and what to do.'
           runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/backup.md#when-backups-stop
 
+      - alert: ShoalStandbyBehind
+        expr: 'max(shoal_standby_lag_seconds) > 300 or max(shoal_standby_stalled) > 0'
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The standby is behind its source, has no follower, or its follower fails. `shoal ctl health` shows which, and what to do.'
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/standby.md#when-a-standby-is-behind
+
       - alert: ShoalGatewayCutOff
         expr: 'shoal_http_grants_age_seconds > 60'
         for: 1m

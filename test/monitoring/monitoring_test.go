@@ -162,6 +162,7 @@ var causes = map[string]map[string]float64{
 	"ShoalLeasesOverdue":   {`shoal_leases_overdue_seconds`: 61},
 	"ShoalBackupOld":       {`shoal_backups_overdue`: 1},
 	"ShoalLogBackupBehind": {`shoal_log_backup_lag_seconds`: 1e3},
+	"ShoalStandbyBehind":   {`shoal_standby_lag_seconds`: 1e3},
 
 	"ShoalGatewayCutOff": {`shoal_http_grants_age_seconds`: 1e3},
 	"ShoalGatewayFails":  {`shoal_http_requests_total{code="503"}`: 1e3},

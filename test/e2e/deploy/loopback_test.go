@@ -58,7 +58,7 @@ func (l local) endWithTheTest(t *testing.T) {
 	require.NoError(t, syscall.Flock(int(alive.Fd()), syscall.LOCK_EX))
 	t.Cleanup(func() {
 		require.NoError(t, alive.Close())
-		for _, name := range []string{"shoal-scheduler", "shoal-store", "shoal-http", "shoal-backup"} {
+		for _, name := range []string{"shoal-scheduler", "shoal-store", "shoal-http", "shoal-backup", "shoal-standby"} {
 			u := unit{state: l.dir + "/state/" + name}
 			if log, err := os.ReadFile(u.state + ".log"); t.Failed() && err == nil {
 				t.Logf("%s: %s", name, log[max(0, len(log)-2000):])
@@ -99,6 +99,7 @@ func TestDeploying(t *testing.T) {
 		require.ErrorContains(t, err, "connection refused")
 	})
 	t.Run("Backups", func(t *testing.T) { followBackupPage(t, bin, newLocal(t, root, "127.0.0.")) })
+	t.Run("Standby", func(t *testing.T) { followStandbyPage(t, bin, newLocal(t, root, "127.0.0.")) })
 	t.Run("Three machines", func(t *testing.T) {
 		at := network()
 		machines := []machine{newLocal(t, root, at), newLocal(t, root, at), newLocal(t, root, at)}
