@@ -73,7 +73,8 @@ func (p *promotions) run(cmd *cobra.Command, args []string) error {
 		done, err = backup.Promote(ctx, c, o)
 		return err
 	})
-	if end(); err != nil {
+	end()
+	if err != nil {
 		return p.explain(ctx, err)
 	}
 	took := time.Since(began)

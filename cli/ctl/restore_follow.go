@@ -39,7 +39,8 @@ type shownRound struct {
 }
 
 // followAsStandby runs the follower of a standby until the user ends the command.
-func (r *restores) followAsStandby(ctx context.Context, cmd *cobra.Command, urls []string, place *storage.Place) (err error) {
+func (r *restores) followAsStandby(ctx context.Context, cmd *cobra.Command, urls []string, place *storage.Place,
+) (err error) {
 	if len(urls) > 1 {
 		return errors.New("--follow needs one URL: that of the backup service, or of a full backup")
 	}
@@ -64,8 +65,8 @@ func (r *restores) followAsStandby(ctx context.Context, cmd *cobra.Command, urls
 	}))
 }
 
-// standbyReports prints the steps of a follower or a promotion, the rows of a long round, and at most one line
-// about rounds in logEvery. end removes the progress bar.
+// standbyReports prints the steps of a follower or a promotion, the rows of a long round, and at most one
+// line about rounds in logEvery. end removes the progress bar.
 func standbyReports(cmd *cobra.Command, quiet bool) (_ backup.Reports, end func()) {
 	var one sync.Mutex
 	var rows *progress // of the present round
@@ -95,7 +96,8 @@ func standbyReports(cmd *cobra.Command, quiet bool) (_ backup.Reports, end func(
 		rows.add(int(n), int64(bytes), rows.bytes+int64(bytes))
 	}
 	r.Round = func(p api.Progress) {
-		if end(); time.Now().After(due) {
+		end()
+		if time.Now().After(due) {
 			due = time.Now().Add(logEvery)
 			r.Step("the standby has the source's state of " + form.TimeOf(p.Applied))
 		}

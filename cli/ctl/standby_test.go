@@ -105,7 +105,8 @@ func (s *sites) interruptRound() {
 	s.awaitLog()
 	ctx, interrupt := context.WithCancel(s.t.Context())
 	o := backup.StandbyOptions{URL: s.place, Reports: backup.Reports{
-		Step: func(string) {}, Warn: func(string) {}, Round: func(api.Progress) {}, Progress: func(uint64, uint64) { interrupt() },
+		Step: func(string) {}, Warn: func(string) {}, Round: func(api.Progress) {},
+		Progress: func(uint64, uint64) { interrupt() },
 	}}
 	require.NoError(s.t, (&options{pd: s.standby, timeout: time.Minute}).withCluster(ctx, func(c *backup.Cluster) error {
 		return backup.FollowAsStandby(ctx, c, placeOf(s.t, s.place), o)

@@ -118,7 +118,7 @@ func (n *Node) serverDependencies(reg prometheus.Registerer, m *raftstore.Metric
 		Access:     n.access(),
 		Overloaded: n.memory.check,
 		Serves:     n.serves, Reserved: n.kind.rejects.Load,
-		Restrictions: &n.keyspaces.restrictions, KeyspaceName: n.keyspaceName, RequestHeartbeat: n.store.RequestHeartbeat,
+		Restrictions: &n.keyspaces.restrictions, KeyspaceName: n.keyspaceName,
 		Timestamp: n.timestamp, Timestamps: n.timestamps(), MustVerify: n.mustVerify,
 		SafePoint: n.safePoint.Load, NewSafePoint: func() bool { return n.safePoint.isNew(monotonic()) },
 		Leader: n.leader, Connect: n.connect, Detector: n.detector, Dial: n.dial, Sweep: n.sweep,

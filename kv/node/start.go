@@ -277,7 +277,7 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 		server.GRPCConfig{
 			Security: n.identity.security, Forwards: n.otherStore, Missing: n.catchUp.missing,
 			MaxRecvSize: int(n.cfg.Server.MaxMessageSize), MaxConnections: n.cfg.Server.MaxConnections,
-			ReceiveWindow: int(n.cfg.ReceiveWindow()),
+			ReceiveWindow: int(n.cfg.ReceiveWindow()), RequestHeartbeat: n.store.RequestHeartbeat,
 		})
 	return nil
 }

@@ -57,8 +57,6 @@ type Dependencies struct {
 	Serves func(ctx context.Context, kind registration.Data, write bool) (held registration.Data, err error)
 	// Restrictions has the keyspaces that are disabled, deleted or limited.
 	Restrictions *commands.Restrictions
-	// RequestHeartbeat makes the store send a heartbeat soon.
-	RequestHeartbeat func()
 	// KeyspaceName returns the name of a keyspace for the log; empty if it is unknown.
 	KeyspaceName func(id uint32) string
 	// Reserved reports whether clients of API version 1 may not write keys that belong to keyspaces. It is
@@ -108,9 +106,6 @@ type Dependencies struct {
 
 func (d Dependencies) withDefaults() Dependencies {
 	d.Limits = d.Limits.withDefaults()
-	if d.RequestHeartbeat == nil {
-		d.RequestHeartbeat = func() {}
-	}
 	if d.Disk.Readers == nil {
 		d.Disk.Readers = new(readers.Pool)
 	}

@@ -37,6 +37,8 @@ type GRPCConfig struct {
 	// Forwards reports whether an address belongs to another store of the cluster. Requests that a client sends
 	// here for that store are forwarded. Without Forwards they are rejected.
 	Forwards func(ctx context.Context, addr string) bool
+	// RequestHeartbeat makes the store send a heartbeat soon. It may be nil.
+	RequestHeartbeat func()
 	// StopTimeout is how long Stop waits for requests in progress. The default is 10 s.
 	StopTimeout time.Duration
 	// Missing describes what the store lacks to have caught up, and returns "" once it has. It may be nil.
@@ -102,7 +104,7 @@ func NewGRPC(s *Server, config GRPCConfig) *GRPC {
 	import_sstpb.RegisterImportSSTServer(g.grpc, s.ingests())
 	deadlock.RegisterDeadlockServer(g.grpc, &deadlockService{deadlocks: s.deadlocks})
 	backup.Register(g.grpc, s.backups())
-	backup.RegisterHeartbeat(g.grpc, s.deps.RequestHeartbeat)
+	backup.RegisterHeartbeat(g.grpc, config.RequestHeartbeat)
 	gc.Register(g.grpc, s)
 	cdcpb.RegisterChangeDataServer(g.grpc, s.changes)
 	grpc_health_v1.RegisterHealthServer(g.grpc, healthService{g.health, config.Missing, s})

@@ -12,13 +12,16 @@ import (
 
 const fenceService, heartbeatMethod = "shoal.Fence", "Heartbeat"
 
-// RegisterHeartbeat adds the service shoal.Fence to a gRPC server. request makes the store send a heartbeat.
+// RegisterHeartbeat adds the service shoal.Fence to a gRPC server. request makes the store send a
+// heartbeat, and may be nil.
 func RegisterHeartbeat(to grpc.ServiceRegistrar, request func()) {
 	serve := func(_ any, stream grpc.ServerStream) error {
 		if err := stream.RecvMsg(new(kvrpcpb.Context)); err != nil {
 			return err
 		}
-		request()
+		if request != nil {
+			request()
+		}
 		return stream.SendMsg(new(kvrpcpb.Context))
 	}
 	to.RegisterService(&grpc.ServiceDesc{

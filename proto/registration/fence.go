@@ -9,8 +9,8 @@ import (
 // Fence makes the stores reject the writes of all clients except its holder. A standby has one, and so has a
 // cluster that is about to hand over to its standby. docs/internals/standby.md has the design.
 type Fence struct {
-	// Epoch is a timestamp, and identifies the holder. Each new holder gets a greater one, and so does the end of
-	// the fence.
+	// Epoch is a timestamp, and identifies the holder. Each new holder gets a greater one, and so does the end
+	// of the fence.
 	Epoch uint64 `json:"epoch"`
 	// StandbyOf is the ID of the cluster that this one follows or has followed, or 0.
 	StandbyOf uint64 `json:"standby_of,omitempty"`

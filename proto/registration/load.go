@@ -123,10 +123,12 @@ const LeaderWrites = 3
 // LeaderTime estimates the leader's whole CPU time, in microseconds.
 func (w Work) LeaderTime() float64 { return w.ReadTime() + LeaderWrites*w.WriteTime() }
 
-// Condition is how well a store keeps up with its requests.
+// Condition describes how a store serves its requests.
 type Condition struct {
 	// Stuck is true while the store's own probe hangs on the path of requests.
 	Stuck bool `json:"stuck,omitempty"`
+	// Fence is the latest Fence.Epoch after which no earlier write can take effect in the store.
+	Fence uint64 `json:"fence,omitempty"`
 	// Load is zero until the store serves.
 	Load Load `json:"load,omitzero"`
 }

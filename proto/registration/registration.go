@@ -86,8 +86,6 @@ type Store struct {
 	Refusals []access.Refusal `json:"refusals,omitempty"`
 	// Grants is the fingerprint of the grants that the store follows.
 	Grants string `json:"grants,omitempty"`
-	// Fence is the latest Fence.Epoch after which no earlier write can take effect in the store.
-	Fence uint64 `json:"fence,omitempty"`
 	// Safeguards is nil until the store has reported in this term.
 	Safeguards *Safeguards `json:"safeguards,omitempty"`
 	// Archived are the keyspaces that are being deleted, and whose requests the store rejects. Purged are those

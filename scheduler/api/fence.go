@@ -30,8 +30,8 @@ const (
 )
 
 // StandbyReader is the RequestHeader.CallerComponent of a request for timestamps whose sender reads a standby
-// at Progress.ReadAt. The answer of a standby then has a ResponseHeader.Error of the type OK, whose message is
-// that timestamp as a decimal number. kvproto has no other free field.
+// at Progress.ReadAt. The answer of a standby then has a ResponseHeader.Error of the type OK, whose message
+// is that timestamp as a decimal number. kvproto has no other free field.
 const StandbyReader = "shoal"
 
 // Fence is the scheduler's record of the fence.
@@ -88,7 +88,7 @@ type FenceStatus struct {
 	Unconfirmed []uint64 `json:"unconfirmed_stores,omitempty"`
 }
 
-// ChangeFence is a request to change the state of the fence. The answer is the FenceStatus with the new epoch.
+// ChangeFence requests another state of the fence. The answer is the FenceStatus with the new epoch.
 type ChangeFence struct {
 	To     FenceState `json:"to"`
 	Holder string     `json:"holder,omitempty"`

@@ -32,7 +32,8 @@ func (t *Term) Fence() api.Fence { return t.fence.Fence }
 // FenceStatus returns the record with its ages.
 func (t *Term) FenceStatus(at Now) api.FenceStatus {
 	f, silence := &t.fence, at.Now.Sub(t.fence.heard)
-	s := api.FenceStatus{Fence: f.Fence, SilentSeconds: silence.Seconds(), Vacant: f.left || silence > api.FenceVacantAfter}
+	s := api.FenceStatus{Fence: f.Fence, SilentSeconds: silence.Seconds()}
+	s.Vacant = f.left || silence > api.FenceVacantAfter
 	if p := &f.Progress; f.State.Standby() && max(p.Applied, p.Target) > 0 {
 		since := p.Applied
 		if since == 0 {

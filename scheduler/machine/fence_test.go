@@ -98,7 +98,7 @@ func TestWhichStoresMustConfirmAFence(t *testing.T) {
 	require.Equal(t, []uint64{1, 2}, r.FenceStatus(r.at).Unconfirmed)
 
 	r.at.Now = r.at.Now.Add(time.Minute)
-	r.heartbeat(1, registration.Store{Fence: epoch})
+	r.heartbeat(1, registration.Store{Condition: registration.Condition{Fence: epoch}})
 	require.Equal(t, []uint64{2}, r.FenceStatus(r.at).Unconfirmed)
 	require.NoError(t, r.progress(epoch, api.Progress{Sequence: 1, Applied: 5, Target: 5, ReadAt: r.at.Timestamp}))
 	require.NoError(t, r.change(api.ChangeFence{To: api.Promoting}))
@@ -114,7 +114,8 @@ func TestWhichStoresMustConfirmAFence(t *testing.T) {
 func TestFenceOutlastsRecoveries(t *testing.T) {
 	r := newFenceRig(t)
 	require.NoError(t, r.change(follow))
-	require.NoError(t, r.progress(r.Fence().Epoch, api.Progress{Sequence: 1, Applied: 5, Target: 5, ReadAt: r.at.Timestamp}))
+	loaded := api.Progress{Sequence: 1, Applied: 5, Target: 5, ReadAt: r.at.Timestamp}
+	require.NoError(t, r.progress(r.Fence().Epoch, loaded))
 	forced := cfg
 	forced.Forced = true
 	p := r.d.loadWith(t, forced, r.at).Fence().Progress

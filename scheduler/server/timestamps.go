@@ -154,7 +154,8 @@ func (s *tsoStream) answer(req *pdpb.TsoRequest) error {
 	switch {
 	case err == nil:
 		t.metrics.TSOAnswered(req.GetCount(), began)
-		return s.stream.Send(&pdpb.TsoResponse{Header: t.timestampHeader(req.GetHeader()), Count: req.GetCount(), Timestamp: ts})
+		header := t.timestampHeader(req.GetHeader())
+		return s.stream.Send(&pdpb.TsoResponse{Header: header, Count: req.GetCount(), Timestamp: ts})
 	case status.Code(err) != codes.Unavailable:
 		return err
 	}

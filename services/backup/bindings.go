@@ -125,7 +125,8 @@ func (r *restoring) outdate(ctx context.Context, all savedBindings, selects func
 	return r.outdateByLog(ctx, all, selects, prefix)
 }
 
-func (r *restoring) outdateByLog(ctx context.Context, all savedBindings, selects func(space) bool, prefix []byte) error {
+func (r *restoring) outdateByLog(ctx context.Context, all savedBindings, selects func(space) bool, prefix []byte,
+) error {
 	err := r.Changes.bySpace(ctx, r.Until, func(keyspace string, row Row) error {
 		if selects(space{keyspace: keyspace}) {
 			all.add(keyspace, row, prefix)
@@ -214,7 +215,7 @@ func (r *restoring) deleteOutdatedOfRound(ctx context.Context, written []string)
 	return r.deleteBindings(ctx, all)
 }
 
-// addBindingsOfChanges adds the bindings that the cluster has for the keys that the log changes in a keyspace.
+// addBindingsOfChanges adds the cluster's bindings of the keys that the log changes in a keyspace.
 func (r *restoring) addBindingsOfChanges(ctx context.Context, keyspace string, all savedBindings) error {
 	client, err := r.openKeys(ctx, keyspace)
 	if err != nil {

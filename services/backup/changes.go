@@ -126,7 +126,8 @@ func OpenChanges(ctx context.Context, m *Manifest) (*Changes, error) {
 	}
 }
 
-// addChunks adds the chunks of a listing that follow the known ones of their runs. It returns those with gaps.
+// addChunks adds the chunks of a listing that follow the known ones of their runs. It returns the chunks
+// with gaps.
 func (c *Changes) addChunks(listing []storage.Object) (withGaps []*chunk, _ error) {
 	for _, o := range listing {
 		name, isChunk := parseChunkName(o.Name)
@@ -455,7 +456,8 @@ func (c *Changes) each(ctx context.Context, until uint64, take func(Row) error) 
 		return errors.Errorf("a file in %s has changed since it was opened", c.place)
 	}
 	for _, s := range c.segments {
-		err := c.fetch(ctx, c.unreplayed(&s, until), func(_ *chunk, read func() (chunkHeader, []*cdcpb.Event_Row, error)) error {
+		chunks := c.unreplayed(&s, until)
+		err := c.fetch(ctx, chunks, func(_ *chunk, read func() (chunkHeader, []*cdcpb.Event_Row, error)) error {
 			_, rows, err := read()
 			if err != nil {
 				return err

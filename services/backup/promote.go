@@ -104,7 +104,7 @@ func (p *promoting) openPlace(ctx context.Context, open func(string) (*storage.P
 	defer cancel()
 	switch _, err := place.List(probe); {
 	case err == nil:
-	case ctx.Err() == nil && probe.Err() != nil:
+	case stderrors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil:
 		p.Warn(fmt.Sprintf("%s does not answer within %s, so later commits in it are lost", place, placeTimeout))
 		return nil
 	case storage.NoBucket(err):
@@ -133,7 +133,8 @@ func (p *promoting) awaitMoment(ctx context.Context) error {
 				return err
 			}
 			// An error means that less than the latest moment can be restored, which may be enough.
-			if offer, _ := p.from.Preview(ctx, Request{Moment: Moment{Timestamp: Latest}, TxnOnly: true}); offer.Until >= p.atLeast {
+			offer, _ := p.from.Preview(ctx, Request{Moment: Moment{Timestamp: Latest}, TxnOnly: true})
+			if offer.Until >= p.atLeast {
 				return nil
 			}
 		}

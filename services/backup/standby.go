@@ -83,7 +83,7 @@ func FollowAsStandby(ctx context.Context, c *Cluster, place *storage.Place, o St
 	claim := api.ChangeFence{To: api.Following, Source: s.record.Source}
 	pauses := wait.Backoff{First: api.FenceRenewEvery, Longest: remoteChunkEvery}
 	var failure error
-	for begun, said := false, ""; ctx.Err() == nil; {
+	for running, begun, said := true, false, ""; running; running = pauses.Sleep(ctx) {
 		f, err := c.pd.Fence(ctx)
 		text := ""
 		switch {
@@ -111,7 +111,6 @@ func FollowAsStandby(ctx context.Context, c *Cluster, place *storage.Place, o St
 			said = text
 			s.Warn(text)
 		}
-		pauses.Sleep(ctx) // the loop notices the end of ctx
 	}
 	return nil
 }
@@ -135,7 +134,8 @@ func (s *standby) check(ctx context.Context, o *StandbyOptions) error {
 		return err
 	}
 	s.record.Source = api.StandbySource{
-		URL: o.URL, Cluster: s.from.cluster, WithoutRaw: o.WithoutRaw, WithoutGrants: slices.Contains(o.Without, grantsSection),
+		URL: o.URL, Cluster: s.from.cluster, WithoutRaw: o.WithoutRaw,
+		WithoutGrants: slices.Contains(o.Without, grantsSection),
 	}
 	if f.Progress.Applied > 0 {
 		return s.from.checkKey(ctx)
@@ -190,7 +190,8 @@ func (s *standby) newRestoring(m *Manifest) *restoring {
 
 // firstRestore returns the restore with which the standby begins. An interrupted one keeps its generation.
 func (s *standby) firstRestore(ctx context.Context) (*restoring, error) {
-	g, unreadable, err := s.from.newestGood(ctx, func(g *Generation) bool { return g.Timestamp == s.record.Progress.Target })
+	begun := s.record.Progress.Target
+	g, unreadable, err := s.from.newestGood(ctx, func(g *Generation) bool { return g.Timestamp == begun })
 	if g == nil && err == nil {
 		g, unreadable, err = s.from.newestGood(ctx, func(g *Generation) bool { return g.Expired.IsZero() })
 	}

@@ -82,8 +82,8 @@ func (s *standby) endRound(ctx context.Context, until uint64, keyspaces []api.Ke
 
 // replay writes the changes of a round. added are the keyspaces that the last round did not have.
 func (s *standby) replay(ctx context.Context, r *restoring, added []string) error {
-	// The source may have deleted a keyspace, and created one with the same name. To delete it here too could not
-	// be reverted, so its keys are deleted instead.
+	// The source may have deleted a keyspace, and created one with the same name. A revert could not undo that
+	// deletion here, so the round deletes only the keys.
 	for _, name := range added {
 		if err := s.makeEqual(ctx, name, func(*kvclient.Client) revert.Source { return noRows{} }); err != nil {
 			return err

@@ -71,7 +71,8 @@ func (u *upstream) singleBackup(ctx context.Context) ([]*Generation, error) {
 
 // newestGood returns the newest good generation that a function selects, or nil. unreadable is the error of
 // the newest one that it has passed over.
-func (u *upstream) newestGood(ctx context.Context, selects func(*Generation) bool) (_ *Generation, unreadable, _ error) {
+func (u *upstream) newestGood(ctx context.Context, selects func(*Generation) bool,
+) (_ *Generation, unreadable, _ error) {
 	for _, g := range slices.Backward(u.Generations) {
 		if !g.Checked || !selects(g) {
 			continue

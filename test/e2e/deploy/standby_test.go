@@ -16,8 +16,9 @@ import (
 
 const standbyPage = "operate/standby.md"
 
-// followStandbyPage runs all commands of the page, with the packaged unit: one standby takes over in a planned
-// switch, and another one after the source is lost. The bucket is a directory, whose log advances each second.
+// followStandbyPage runs all commands of the page, with the packaged unit: one standby takes over in a
+// planned switch, and another one after the source is lost. The bucket is a directory, whose log advances
+// each second.
 func followStandbyPage(t *testing.T, bin string, m local) {
 	source, place := process.StartCluster(t, bin, 1), filepath.Join(t.TempDir(), "backups")
 	source.Run("ctl", "kv", "put", "--txn", "orders/1", "1")
@@ -64,6 +65,10 @@ func followStandbyPage(t *testing.T, bin string, m local) {
 	for _, p := range append(source.Processes(), service) {
 		p.Kill()
 	}
+	_, err = try(m, load+"shoal ctl promote")
+	require.ErrorContains(t, err, "nothing is changed", "without the key")
+	_, err = try(m, load+"shoal ctl backup --new-key other.key; shoal ctl promote --crypter.key-file other.key")
+	require.ErrorContains(t, err, "nothing is changed", "with a wrong key")
 	require.Contains(t, run(t, m, load+lost[0]), "accepts writes")
 	tookOver(standby)
 }

@@ -41,8 +41,8 @@ func (s *site) load(keys int) {
 	require.NoError(s.t, err)
 }
 
-// overwrite lets 64 clients overwrite random keys, each in a transaction of its own, and returns the number of
-// commits. Without a limit of commits per second, they write as fast as they can.
+// overwrite lets 64 clients overwrite random keys, each in a transaction of its own, and returns the number
+// of commits. Without a limit of commits per second, they write as fast as they can.
 func (s *site) overwrite(keys, limit int, d time.Duration) int64 {
 	var commits atomic.Int64
 	var clients sync.WaitGroup
@@ -122,8 +122,8 @@ func measureStandby(t *testing.T, keys int) {
 	}
 }
 
-// greatestLagDuring returns the result of a load, and the greatest lag in seconds from the first round of that
-// load on. The lag before is that of an idle log.
+// greatestLagDuring returns the result of a load, and the greatest lag in seconds from the first round of
+// that load on. The lag before is that of an idle log.
 func (s *site) greatestLagDuring(load func() int64) (commits int64, lag float64) {
 	ctx, stop := context.WithCancel(s.t.Context())
 	before := s.fence().Progress.Applied

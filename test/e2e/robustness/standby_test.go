@@ -214,9 +214,9 @@ func (d *standbyDrill) suspendWithinARound() (working *process.Process) {
 	}
 }
 
-// TestStandbyDrill kills and pauses the followers, the standby's processes, the backup service and the bucket,
-// across several generations. Then it destroys the source and the bucket within a round. Each round and the
-// promoted cluster have exactly the source's state of their moment.
+// TestStandbyDrill kills and pauses the followers, the standby's processes, the backup service and the
+// bucket, across several generations. Then it destroys the source and the bucket within a round. Each round
+// and the promoted cluster have exactly the source's state of their moment.
 func TestStandbyDrill(t *testing.T) {
 	began := time.Now()
 	d := startStandbyDrill(t)
