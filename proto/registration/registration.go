@@ -154,6 +154,8 @@ type Cluster struct {
 	DeletedKeyspaces KeyspaceIDs `json:"deleted_keyspaces,omitempty"`
 	// Access has the grants of certificates and the revoked keys, if there are any.
 	Access *access.Table `json:"access,omitempty"`
+	// Fence is nil if the cluster has never had one.
+	Fence *Fence `json:"fence,omitempty"`
 	// Collector is the process that runs gc: SchedulerCollects, or the address of a client.
 	Collector string `json:"collector,omitempty"`
 	// CatchUp is set only in the answers to the heartbeats of a store that is catching up.
