@@ -28,7 +28,14 @@ const (
 	// TeamRoutine is Routine, and also serves a caller with a grant in the keyspace {name} of the path, or
 	// without a name for the keys of API version 1.
 	TeamRoutine Class = "team-routine"
+	// WriterRoutine is TeamRoutine for a caller with the right write. WriterChange serves the same callers, and
+	// is recorded like Change.
+	WriterRoutine Class = "writer-routine"
+	WriterChange  Class = "writer-change"
 )
+
+// recorded lists the classes whose requests get records.
+var recorded = []Class{Change, Routine, TeamRoutine, WriterRoutine, WriterChange}
 
 // ChangeOf is Change for a route whose record also has the old and the applied values. They differ in the
 // answer of a GET request to a path, in which wildcards such as {id} are those of the route.
@@ -86,7 +93,7 @@ func (cs Classes) Faults(patterns []string) (faults []string) {
 		switch {
 		case !slices.Contains(patterns, pattern):
 			faults = append(faults, pattern+" has a class, but is no route")
-		case hasMethod && method != http.MethodGet && class != Change && class != Routine && class != TeamRoutine:
+		case hasMethod && method != http.MethodGet && !slices.Contains(recorded, class):
 			faults = append(faults, pattern+" needs the class Change or Routine")
 		}
 	}

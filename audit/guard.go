@@ -62,6 +62,8 @@ func check(rights *access.Rights, r *http.Request, pattern string, class Class) 
 	switch {
 	case class == TeamRoutine && rights.Opens(r.PathValue("name")):
 		return nil
+	case class == WriterRoutine, class == WriterChange:
+		return rights.CheckKeyspaceWriter(r.PathValue("name"), what)
 	case class != Monitor && class != Team:
 		return rights.CheckAdmin(what)
 	case namesKey(r.URL.Query()):

@@ -29,9 +29,9 @@ func (t *Trail) Handler(classes Classes, h http.Handler) http.Handler {
 	return classes.dispatch(func(w http.ResponseWriter, r *http.Request, pattern string, c Class) {
 		var err error
 		switch class, state := c.split(); class {
-		case Change:
+		case Change, WriterChange:
 			err = t.change(w, r, pattern, state, h)
-		case Routine, TeamRoutine:
+		case Routine, TeamRoutine, WriterRoutine:
 			err = t.routine(t.o.Security.HTTPOrigin(r), pattern, func(record *Record) { record.Object = t.objectOf(r.URL) })
 			if err == nil {
 				h.ServeHTTP(w, r)

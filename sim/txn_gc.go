@@ -17,6 +17,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/storage/versiongc"
 	"github.com/shoal-kv/shoal/kv/txn"
+	"github.com/shoal-kv/shoal/proto/registration"
 	control "github.com/shoal-kv/shoal/scheduler/machine"
 	"github.com/shoal-kv/shoal/sim/world"
 )
@@ -92,7 +93,7 @@ func (s *store) startCollection() {
 	}
 	s.c.w.Run(func(p *world.Program) {
 		versiongc.New(versiongc.Options{
-			SafePoint: func() uint64 { return s.cluster.GCSafePoint }, Leading: s.leading,
+			Cluster: func() *registration.Cluster { return new(s.cluster) }, Leading: s.leading,
 			Collect: func(_ context.Context, r *metapb.Region, pass versiongc.Pass, from []byte) (
 				page versiongc.Page, err error,
 			) {

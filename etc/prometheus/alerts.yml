@@ -186,6 +186,14 @@ groups:
           summary: 'A change feed of {{ $labels.instance }} is more than a minute behind. The dashboard names its client, and the lock that holds it back.'
           runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/use/changes.md#limits
 
+      - alert: ShoalConsumerBehind
+        expr: 'max by (keyspace, consumer) (shoal_consumer_lag_seconds / shoal_consumer_hold_seconds) > 0.5'
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The consumer {{ $labels.consumer }} in the keyspace "{{ $labels.keyspace }}" has used more than half of its hold, and loses changes when the hold ends. Start its program, or run `shoal ctl consumer delete`.'
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/use/consumers.md#when-a-consumer-falls-behind
+
       - alert: ShoalLeasesOverdue
         expr: 'max(shoal_leases_overdue_seconds) > 60'
         for: 1m

@@ -124,6 +124,8 @@ type Request struct {
 	Layout keyspace.Layout
 	// Keyspace is true for a feed of a single keyspace. It ends when the keyspace is disabled.
 	Keyspace bool
+	// Held is true for the feed of a consumer (registration.HeldHeader).
+	Held bool
 	// Gaps is true if the feed reports the changes that bypass it (package gap). It sends them before its first
 	// row, and ends at a new one, so that the next feed reports that.
 	Gaps bool

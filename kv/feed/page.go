@@ -39,6 +39,9 @@ type PageRequest struct {
 	number uint64
 }
 
+// Request returns the request of the page's feed.
+func (q *PageRequest) Request() *Request { return q.of.Request }
+
 // ReadPage reads a page from a snapshot. safePoint is called after the snapshot was taken: every store knows
 // a txn safe point before the first version below it is deleted, so the snapshot has all versions if the
 // checkpoint is not below the safe point.

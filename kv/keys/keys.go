@@ -13,6 +13,7 @@
 //	0x01 0x08                           who may do what                         (raft log)
 //	0x01 0x09                           the deleted keyspaces that are erased   (raft log)
 //	0x01 0x0A                           the progress of gc in each region       (raft log)
+//	0x01 0x0B                           the holds of consumers                  (raft log)
 //	0x01 0x02 region 0x01 index         an entry of the region's raft log       (raft engine)
 //	0x01 0x02 region 0x02               RaftLocalState: hard state, last index  (raft engine)
 //	0x01 0x03 region 0x01               RegionLocalState                        (data engine)
@@ -49,6 +50,7 @@ const (
 	accessTag    = 0x08
 	erasedTag    = 0x09
 	gcTag        = 0x0A
+	heldTag      = 0x0B
 
 	raftLogSuffix    = 0x01
 	raftStateSuffix  = 0x02
@@ -88,6 +90,9 @@ func DataKind() []byte { return []byte{localPrefix, dataKindTag} }
 
 // SafePoint is the key of the txn safe point, below which the store rejects transactions.
 func SafePoint() []byte { return []byte{localPrefix, safePointTag} }
+
+// Held is the key of the timestamps from which the store serves the feeds of consumers.
+func Held() []byte { return []byte{localPrefix, heldTag} }
 
 // Access is the key of the rules by which the store decides who may do what.
 func Access() []byte { return []byte{localPrefix, accessTag} }

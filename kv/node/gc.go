@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +16,8 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/storage/versiongc"
 	"github.com/shoal-kv/shoal/kv/txn"
+	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // txnSafePoint is the timestamp below which this store rejects transactions. It is also on the store's own
@@ -23,6 +26,26 @@ type txnSafePoint struct {
 	mu sync.Mutex // held while it is raised
 	atomic.Uint64
 	raised atomic.Int64 // when this store learned of it, as monotonic time, or 0
+	// held belongs to the safe point. It changes first, on disk too, so oldestHeld never decreases.
+	held atomic.Pointer[registration.Held]
+}
+
+// oldestHeld returns the oldest timestamp from which this store serves a consumer's feed in a keyspace.
+func (p *txnSafePoint) oldestHeld(in keyspace.Space) uint64 {
+	point := p.Load()
+	return p.held.Load().Oldest(in, point)
+}
+
+// loadSafePoint reads the txn safe point and the holds of consumers from the directory.
+func (n *Node) loadSafePoint() error {
+	point, err := n.engines.directory().SafePoint()
+	if err != nil {
+		return err
+	}
+	held, err := n.engines.directory().Held()
+	n.safePoint.held.Store(&held)
+	n.safePoint.Store(point)
+	return err
 }
 
 // clientsHear is the time after which clients know a new safe point. They ask for it every 10 seconds.
@@ -36,11 +59,19 @@ func (p *txnSafePoint) isNew(now time.Duration) bool {
 
 // hearSafePoint durably raises the txn safe point. It never lowers it, because the scheduler's answers may
 // arrive late.
-func (n *Node) hearSafePoint(to uint64) {
+func (n *Node) hearSafePoint(to uint64, held registration.Held) {
 	n.safePoint.mu.Lock()
 	defer n.safePoint.mu.Unlock()
 	if to <= n.safePoint.Load() {
 		return
+	}
+	before := *n.safePoint.held.Load()
+	if held = held.After(before, n.safePoint.Load()); !maps.Equal(held, before) {
+		if err := n.engines.directory().SetHeld(held); err != nil {
+			n.engines.fault.report(err)
+			return
+		}
+		n.safePoint.held.Store(&held)
 	}
 	if err := n.engines.directory().SetSafePoint(to); err != nil {
 		n.engines.fault.report(err)
@@ -90,13 +121,7 @@ func (n *Node) startGC(reg prometheus.Registerer) {
 		n.engines.fault.report(err)
 	}
 	worker := versiongc.Start(versiongc.Options{
-		SafePoint: func() uint64 {
-			if told := n.scheduler.cluster.Load(); told != nil {
-				return told.GCSafePoint
-			}
-			return 0
-		},
-		Saved: saved,
+		Cluster: n.scheduler.cluster.Load, Saved: saved,
 		Save: func(progress []byte) {
 			if err := n.engines.directory().SetGCProgress(progress); err != nil {
 				n.engines.fault.report(err)

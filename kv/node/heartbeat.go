@@ -73,7 +73,7 @@ func (n *Node) describe() registration.Store {
 // earlier.
 func (n *Node) hear(c *registration.Cluster) {
 	n.saved.hear(c)
-	n.hearSafePoint(c.TxnSafePoint) // before the gc worker learns that it may delete versions
+	n.hearSafePoint(c.TxnSafePoint, c.Held) // before the gc worker learns that it may delete versions
 	n.scheduler.clock.Hear(c.Timestamp, monotonic())
 	n.scheduler.calendar.hear(c.Timestamp, monotonic())
 	n.scheduler.answeredAt.Store(int64(monotonic()))

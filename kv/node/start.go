@@ -176,9 +176,7 @@ func (n *Node) begin() (err error) {
 	}
 	n.kind.machine = datakind.New(kind)
 	n.kind.held.Store(kind)
-	point, err := n.engines.directory().SafePoint()
-	n.safePoint.Store(point)
-	if err != nil {
+	if err := n.loadSafePoint(); err != nil {
 		return err
 	}
 	return n.loadAccess()
@@ -232,7 +230,7 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 	n.memory = newMemoryGuard(n.cfg)
 	n.memory.release = n.flushEngines
 	n.traffic = traffic.NewRecorder(rand.Uint64, time.Now)
-	n.feeds = cdc.NewFeeds(n.feedLimits(), n.copyTime, n.logger)
+	n.feeds = cdc.NewFeeds(n.feedLimits(), n.copyTime, n.safePoint.oldestHeld, n.logger)
 	storeMetrics := raftstore.NewMetrics(reg)
 	n.store, err = raftstore.Open(raftstore.Options{
 		Machine: raftstore.MachineConfig(n.cfg, id, uint64(time.Now().UnixNano())), LogRefusals: true,

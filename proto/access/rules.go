@@ -38,8 +38,8 @@ type Rights struct {
 	// granted has the grants without a prefix, and prefixes the others.
 	granted  map[space]Right
 	prefixes map[space][]Grant
-	// keyspaces are the names in all these grants.
-	keyspaces []string
+	// keyspaces are the names in all these grants, and written those in the grants to write a whole keyspace.
+	keyspaces, written []string
 }
 
 // Rules returns the rules of a table, or nil if nothing is checked. keyspaces has the names of all keyspaces
@@ -62,6 +62,9 @@ func (t Table) Rules(keyspaces map[uint32]string) *Rules {
 		of.writer = of.writer || g.Right == Write
 		if g.Right.ForKeys() {
 			of.keyspaces = append(of.keyspaces, g.Keyspace)
+		}
+		if g.Right == Write && len(g.Prefix) == 0 {
+			of.written = append(of.written, g.Keyspace)
 		}
 		in, exists := ids[g.Keyspace]
 		switch {
@@ -165,6 +168,15 @@ func (r *Rights) CheckMonitor(what string) error {
 // Opens reports whether the caller has a grant for keys of a keyspace.
 func (r *Rights) Opens(keyspace string) bool {
 	return r.admin || slices.Contains(r.keyspaces, keyspace)
+}
+
+// CheckKeyspaceWriter returns an error unless the caller may write all keys of a keyspace. what is the
+// request.
+func (r *Rights) CheckKeyspaceWriter(keyspace, what string) error {
+	if r.admin || slices.Contains(r.written, keyspace) {
+		return nil
+	}
+	return &DeniedError{Certificate: r.name, May: what + ", which needs the right write in its keyspace"}
 }
 
 // CheckKey returns an error unless the caller may use a key. The key is in the form in which clients send it.

@@ -43,15 +43,19 @@ const (
 	// data of a lower level is raised to Oldest when its scheduler and its store start.
 	Oldest uint32 = 9
 	// Latest is the level that this build registers.
-	Latest uint32 = 9
+	Latest uint32 = 10
 )
 
 // UpgradeAdvice ends the message of a process that refuses to run beside one of a level below Oldest.
 const UpgradeAdvice = "stop all stores and schedulers and start them with this release, " +
 	"or upgrade them to release 0.7.0 first and run `shoal ctl upgrade finish`"
 
+// Consumers are named watches. A store or a scheduler of an earlier release would delete the versions that
+// they hold.
+var Consumers = Feature{Name: "consumers", Level: 10, Closing: true}
+
 // All lists the features above the level Oldest, by level.
-func All() []Feature { return nil }
+func All() []Feature { return []Feature{Consumers} }
 
 // On reports whether the cluster may use the feature.
 func (f Feature) On(c registration.Cluster) bool {

@@ -9,6 +9,10 @@ const (
 	MaxWatcher    = 64
 )
 
+// EmptyOld is the Generation of a feed's committed row whose old value is empty. The protocol sends the same
+// for an empty and for an absent value, and uses Generation only for prewrites.
+const EmptyOld = 1
+
 // Feed describes a client's stream of changes, and what its timestamp waits for.
 type Feed struct {
 	// Client is the client's address.

@@ -142,6 +142,10 @@ type Cluster struct {
 	// GCSafePoint need may be deleted: every store rejects these readers.
 	TxnSafePoint uint64 `json:"txn_safe_point,omitempty"`
 	GCSafePoint  uint64 `json:"gc_safe_point,omitempty"`
+	// Held has the keyspaces whose consumers need versions below the safe points. HeldHeard is set once every
+	// store knows it.
+	Held      Held `json:"held,omitempty"`
+	HeldHeard bool `json:"held_heard,omitempty"`
 	// Timestamp is not below any timestamp that was allocated before this answer.
 	Timestamp uint64 `json:"timestamp,omitempty"`
 	// IDBound and TimeBound are the saved bounds of ids and of timestamps, the latter in milliseconds since

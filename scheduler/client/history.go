@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"strconv"
 
 	"github.com/pingcap/kvproto/pkg/pdpb"
 	"google.golang.org/grpc"
@@ -17,6 +18,8 @@ type History struct {
 	api.Origin
 	// SafePoint is the oldest timestamp at which gc keeps the data readable.
 	SafePoint uint64
+	// Held is the oldest timestamp from which a consumer can get the changes. It is at most SafePoint.
+	Held uint64
 }
 
 // History returns the history of a keyspace, or of the cluster if the name is empty.
@@ -36,5 +39,9 @@ func ReadHistory(ctx context.Context, leader *grpc.ClientConn, cluster uint64, k
 		err = json.Unmarshal([]byte(origin[0]), &h.Origin)
 	}
 	h.SafePoint = max(res.GetGcState().GetTxnSafePoint(), res.GetGcState().GetGcSafePoint())
+	h.Held = h.SafePoint
+	if held := answer.Get(api.HeldMetadata); err == nil && len(held) > 0 {
+		h.Held, err = strconv.ParseUint(held[0], 10, 64)
+	}
 	return h, cmp.Or(err, check(res.GetHeader()))
 }

@@ -27,6 +27,7 @@ func Classes() audit.Classes {
 		"/pd/api/v1/debug/pprof/": audit.Admin,
 	}
 	classes.Add(api.OwnPrefix, ownClasses())
+	classes.Add(api.OwnPrefix+"/consumers", consumerClasses())
 	classes.Add(api.KeyspacePrefix, keyspaceClasses())
 	classes.Add(api.Prefix, clusterClasses(), storeClasses(), regionClasses(), settingClasses(), ruleClasses())
 	return classes
@@ -79,6 +80,18 @@ func ownClasses() audit.Classes {
 		"POST /leases/resume":                 audit.Change,
 		"POST /members/name/{name}/peer-urls": audit.ChangeOf(api.Prefix + "/members"),
 		"POST /upgrade/finish":                audit.ChangeOf(api.OwnPrefix + "/cluster"),
+	}
+}
+
+// consumerClasses are those of consumerRoutes.
+func consumerClasses() audit.Classes {
+	return audit.Classes{
+		"GET ":                         audit.Monitor,
+		"GET /of/{name}":               audit.Team,
+		"POST /hold":                   audit.WriterRoutine,
+		"POST /hold/{name}":            audit.WriterRoutine,
+		"DELETE /{consumer}":           audit.WriterChange,
+		"DELETE /{consumer}/of/{name}": audit.WriterChange,
 	}
 }
 

@@ -175,7 +175,8 @@ func (a *API) routes() map[string][]route {
 		api.KeyspacePrefix: a.keyspaceRoutes(),
 		api.OwnPrefix: slices.Concat(a.explainRoutes(), a.upgradeRoutes(), a.collectRoutes(), a.dataRoutes(),
 			a.accessRoutes(), a.securityRoutes(), a.tokenRoutes(), a.backupRoutes(),
-			a.debugRoutes(), a.spaceRoutes(), a.addressRoutes(), a.historyRoutes(), a.leaseRoutes()),
+			a.debugRoutes(), a.spaceRoutes(), a.addressRoutes(), a.historyRoutes(), a.leaseRoutes(),
+			a.consumerRoutes()),
 	}
 }
 

@@ -202,7 +202,6 @@ func (t *Term) setBarrier(service string, ttl int64, safePoint uint64, at Now, l
 		stale = slices.DeleteFunc(stale, func(id string) bool { return id == service })
 		if low, _ := t.safe.within(safePoint, at); service == api.GCWorker && low > txn && !inFuture(low, at) {
 			txn = low
-			ops = append(ops, txnPointOps(txn)...)
 		}
 	}
 	n := min(len(stale), maxForgotten)
@@ -212,9 +211,7 @@ func (t *Term) setBarrier(service string, ttl int64, safePoint uint64, at Now, l
 	if len(ops) == 0 {
 		return nil
 	}
-	return &Save{Ops: ops, take: func(time.Time) {
-		t.safe.held, t.safe.stale, t.safe.txn = next, stale[n:], txn
-	}}
+	return t.withTxnPoint(&Save{Ops: ops, take: func(time.Time) { t.safe.held, t.safe.stale = next, stale[n:] }}, txn, at)
 }
 
 // least returns the lowest barrier. In a cluster with transactions, that of the garbage collector counts as

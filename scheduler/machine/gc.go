@@ -72,13 +72,13 @@ func (t *Term) RaiseSafePoint(to uint64, at Now) *Save {
 	}
 	if t.data == registration.KeyspaceData {
 		if reached, _ := t.safe.within(t.wished(to, at), at); reached > t.safe.txn {
-			return t.raise(reached, t.safe.gc)
+			return t.raise(reached, t.safe.gc, at)
 		}
 		return nil
 	}
 	var save *Save
 	if reached, _ := t.safe.within(to, at); min(to, reached) > t.safe.gc {
-		save = t.raise(t.safe.txn, min(to, reached))
+		save = t.raise(t.safe.txn, min(to, reached), at)
 	}
 	return t.clientCollects(save, at)
 }
@@ -108,7 +108,7 @@ func (t *Term) AdvanceGCSafePoint(to uint64) (*Save, error) {
 	case to == g.gc, t.data == registration.KeyspaceData:
 		return nil, nil
 	}
-	return t.raise(t.safe.txn, to), nil
+	return t.raiseGC(to), nil
 }
 
 // AdvanceTxnSafePoint raises the txn safe point towards a timestamp. It returns the value that barriers
@@ -125,7 +125,7 @@ func (t *Term) AdvanceTxnSafePoint(to uint64, at Now) (reached uint64, blocker *
 	}
 	var save *Save
 	if reached, blocker = t.safe.within(t.wished(to, at), at); reached > t.safe.txn {
-		save = t.raise(reached, t.safe.gc)
+		save = t.raise(reached, t.safe.gc, at)
 	}
 	return reached, blocker, t.clientCollects(save, at), nil
 }
@@ -147,16 +147,29 @@ func (g *safePoints) within(to uint64, at Now) (uint64, *api.Barrier) {
 func inFuture(ts uint64, at Now) bool { return ts > at.Timestamp+timestamp.Span(time.Minute) }
 
 // raise raises both safe points. The GC safe point never exceeds the txn safe point.
-func (t *Term) raise(txn, gc uint64) *Save {
-	txn = max(txn, gc)
-	var ops []Op
+func (t *Term) raise(txn, gc uint64, at Now) *Save {
+	return t.withTxnPoint(t.raiseGC(gc), max(txn, gc), at)
+}
+
+// raiseGC raises only the GC safe point.
+func (t *Term) raiseGC(gc uint64) *Save {
+	save := &Save{take: func(time.Time) { t.safe.gc = gc }}
 	if gc > t.safe.gc {
-		ops = append(ops, Op{gcKey, mustJSON(gc)})
+		save.Ops = []Op{{gcKey, mustJSON(gc)}}
 	}
-	if txn > t.safe.txn {
-		ops = append(ops, txnPointOps(txn)...)
+	return save
+}
+
+// withTxnPoint lets a Save also raise the txn safe point, and with it the holds of consumers.
+func (t *Term) withTxnPoint(save *Save, txn uint64, at Now) *Save {
+	if txn <= t.safe.txn {
+		return save
 	}
-	return &Save{Ops: ops, take: func(time.Time) { t.safe.txn, t.safe.gc = txn, gc }}
+	held, ops := t.heldAt(txn, at)
+	return &Save{Ops: slices.Concat(save.Ops, txnPointOps(txn), ops), take: func(now time.Time) {
+		save.take(now)
+		t.safe.txn, t.consumers.held = txn, held
+	}}
 }
 
 // txnPointOps save the txn safe point for the next leader and for clients.

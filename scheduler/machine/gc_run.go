@@ -118,7 +118,7 @@ func (t *Term) BeginGC(keep time.Duration, at Now) (*Save, error) {
 		t.gcRun = run
 		return nil, nil
 	}
-	save := t.raise(reached, t.safe.gc)
+	save := t.raise(reached, t.safe.gc, at)
 	raised := save.take
 	save.take = func(now time.Time) {
 		raised(now)
@@ -147,7 +147,7 @@ func (t *Term) EndGC(ended int, err error) *Save {
 		c.Step = api.Collected
 		return nil
 	}
-	save := t.raise(t.safe.txn, c.Point)
+	save := t.raiseGC(c.Point)
 	raised := save.take
 	save.take = func(now time.Time) {
 		raised(now)

@@ -42,6 +42,7 @@ type Loader struct {
 	backups    backups
 	origin     api.Origin
 	leases     leaseMarks
+	consumers  consumers
 	now        time.Time
 	// Outdated has regions that other regions have replaced (regions are saved later than their heartbeats), and
 	// settings that are no longer valid.
@@ -60,6 +61,7 @@ func NewLoader(cfg Config, now time.Time) *Loader {
 		cfg: cfg, picture: cluster.New(), safe: newSafePoints(), settings: newSettings(cfg.Schedule),
 		data: registration.RawData,
 		now:  now, spaces: newKeyspaces(), backups: make(backups),
+		consumers: consumers{byKey: make(map[string]consumer)},
 	}
 }
 
@@ -96,6 +98,8 @@ func (l *Loader) Take(key string, value []byte) (err error) {
 		err = json.Unmarshal(value, &l.tokens)
 	case key == leasesKey:
 		err = json.Unmarshal(value, &l.leases)
+	case key == heldKey, strings.HasPrefix(key, consumerPrefix):
+		err = l.consumers.load(key, value)
 	case key == AccessKey:
 		err = json.Unmarshal(value, &l.access)
 	case key == skippedKey:
@@ -168,6 +172,7 @@ func (l *Loader) Term(at Now) (*Term, *Save) {
 	}
 	t.tokens, t.origin = l.tokens, l.origin
 	t.leases = newLeases(l.leases, ts.Latest(at))
+	t.consumers = l.consumers
 	t.safe.calendar = calendar{at.Wall, at.Now}
 	t.collector = l.collector.client(t.safe.txn)
 	t.gcRun.due = at.Now.Add(max(min(firstRunAfter, l.cfg.GC.LifeTime), l.collector.pause(at)))

@@ -71,6 +71,7 @@ func Recovered(records []registration.Record, wall time.Time) (clusterID uint64,
 	}
 	ops = append(append(ops, txnPointOps(txnPoint)...), recoveredCollector(latest.Heard, wall)...)
 	ops = append(append(ops, recoveredKeyspaces(records)...), recoveredAccess(latest.Heard)...)
+	ops = append(ops, recoveredHeld(records)...)
 	for _, id := range slices.Sorted(maps.Keys(stores)) {
 		store, self := unmarked(stores[id], selves[id])
 		ops = append(ops, storeOp(store, self), selfOp(id, self))

@@ -122,6 +122,8 @@ type Term struct {
 	origin  api.Origin
 	// leases has the marks of the keyspaces with leases: see leases.go.
 	leases leases
+	// consumers are the named watches: see consumers.go.
+	consumers consumers
 	// access are the grants: see access.go.
 	access access.Table
 	// tokens are those of the HTTP gateways: see tokens.go.

@@ -29,6 +29,7 @@ func (t *Term) ClusterLevel() registration.Cluster {
 	}
 	if t.data.HasTransactions() {
 		c.TxnSafePoint, c.GCSafePoint = t.safe.txn, min(t.safe.gc, t.HeardPoint())
+		c.Held, c.HeldHeard = t.consumers.held, len(t.consumers.held) > 0 && t.HeardPoint() == t.safe.txn
 	}
 	for _, s := range t.Cluster.Stores() {
 		if s.MayComeBack() {

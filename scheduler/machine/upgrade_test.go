@@ -35,8 +35,8 @@ func TestANewClusterBeginsFinished(t *testing.T) {
 	require.ErrorAs(t, err, &older)
 	require.Equal(t, OlderBuildError{StoreID: 2, Level: 0, Finished: feature.Latest}, *older)
 	require.ErrorContains(t, err,
-		"store 2 runs a build of feature level 0, and the upgrade of this cluster to level 9 is finished")
-	require.ErrorContains(t, err, "Start the store with a build of level 9 or later")
+		"store 2 runs a build of feature level 0, and the upgrade of this cluster to level 10 is finished")
+	require.ErrorContains(t, err, "Start the store with a build of level 10 or later")
 	_, err = m.StoreHeartbeat(1, cluster.StoreStats{}, registration.Store{}, now())
 	require.ErrorAs(t, err, &older)
 	_, err = durable{}.load(t, now()).Bootstrap(store(1), registration.Store{Level: feature.Oldest - 1}, first(), now())
@@ -85,7 +85,7 @@ func TestAnUpgrade(t *testing.T) {
 	require.Equal(t, registration.Cluster{Known: before.Level, Finished: before.Level}, m.ClusterLevel())
 	_, err := m.FinishUpgrade([]string{"scheduler two does not answer"})
 	require.EqualError(t, err,
-		"the upgrade to feature level 9 cannot be finished yet: scheduler two does not answer; store 2 at c knows level 8. "+
+		"the upgrade to feature level 10 cannot be finished yet: scheduler two does not answer; store 2 at c knows level 9. "+
 			"Upgrade them, or remove those that will not come back")
 
 	put(2, latest())
@@ -98,7 +98,7 @@ func TestAnUpgrade(t *testing.T) {
 	d.save(t, s, err)
 	require.Equal(t, registration.Cluster{Known: feature.Latest, Finished: feature.Latest}, m.ClusterLevel())
 	_, err = m.PutStore(store(2), before, now())
-	require.ErrorContains(t, err, "store 2 runs a build of feature level 8")
+	require.ErrorContains(t, err, "store 2 runs a build of feature level 9")
 	s, err = m.FinishUpgrade(nil)
 	require.NoError(t, err)
 	require.Nil(t, s, "it is finished")
@@ -129,8 +129,8 @@ func TestLostStoresDoNotCount(t *testing.T) {
 // A scheduler whose build is older than the finished level does not lead.
 func TestAnOlderSchedulerDoesNotLead(t *testing.T) {
 	var older *OlderSchedulerError
-	require.ErrorAs(t, NewLoader(cfg, t0).Take(finishedKey, []byte("10")), &older)
+	require.ErrorAs(t, NewLoader(cfg, t0).Take(finishedKey, []byte("11")), &older)
 	require.ErrorContains(t, older,
-		"this scheduler's build knows feature level 9, and the upgrade of the cluster to level 10 is finished")
+		"this scheduler's build knows feature level 10, and the upgrade of the cluster to level 11 is finished")
 	require.ErrorContains(t, NewLoader(cfg, t0).Take(finishedKey, []byte("two")), "decode raft/finished")
 }

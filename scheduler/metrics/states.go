@@ -93,6 +93,8 @@ var stateGauges = []struct {
 	},
 	{"shoal_leases", "Leases of clients in all keyspaces, without the keys that have a TTL of their own.", nil},
 	{"shoal_leases_overdue_seconds", "How far the expiry of leases and of transactions' keys is behind.", nil},
+	{"shoal_consumer_lag_seconds", "Age of a consumer's acknowledged position.", []string{"keyspace", "consumer"}},
+	{"shoal_consumer_hold_seconds", "The lag at which a consumer's hold ends.", []string{"keyspace", "consumer"}},
 	{"shoal_backups_overdue", "Schedules without a good backup for one and a half intervals.", nil},
 	{"shoal_log_backups_with_gap", "Logs of backups that lack a bulk load, the deletion of a range or a recovery.", nil},
 	{"pd_cluster_id", "The cluster's ID, rounded to a floating-point number.", nil},
@@ -265,6 +267,7 @@ func (t leader) showTerm(show show) {
 	show("shoal_gc_client_silence_seconds", t.CollectorSilence().Seconds())
 	t.showBackups(show)
 	t.showLeases(show)
+	t.showConsumers(show)
 	show("pd_lease_local_ttl_remaining_seconds", max(0, now.LeaseEnd.Sub(now.Now).Seconds()))
 	for kind, value := range t.clusterStatus() {
 		show("pd_cluster_status", value, kind)

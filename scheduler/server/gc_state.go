@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"math"
+	"strconv"
 
 	"github.com/pingcap/kvproto/pkg/pdpb"
 	"google.golang.org/grpc"
@@ -47,8 +48,10 @@ func (s *service) GetGCState(ctx context.Context, req *pdpb.GetGCStateRequest) (
 	h, err := s.changeGC(req.GetHeader(), func(m *machine.Term, at machine.Now) (*machine.Save, error) {
 		state.TxnSafePoint, state.GcSafePoint = m.TxnSafePoint(), m.SafePoint()
 		if keyspace := metadata.ValueFromIncomingContext(ctx, api.OriginMetadata); len(keyspace) > 0 {
-			origin, _ := json.Marshal(m.Origin(keyspace[0]))                            // numbers always encode
-			_ = grpc.SetHeader(ctx, metadata.Pairs(api.OriginMetadata, string(origin))) // the caller may have left
+			origin, _ := json.Marshal(m.Origin(keyspace[0])) // numbers always encode
+			held := strconv.FormatUint(m.OldestHeld(keyspace[0]), 10)
+			answer := metadata.Pairs(api.OriginMetadata, string(origin), api.HeldMetadata, held)
+			_ = grpc.SetHeader(ctx, answer) // the caller may have left
 		}
 		if !req.GetExcludeGcBarriers() {
 			for _, c := range m.Barriers(at) {

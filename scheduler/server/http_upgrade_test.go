@@ -46,5 +46,5 @@ func TestUpgradeIsShownAndFinished(t *testing.T) {
 	ctx := metadata.AppendToOutgoingContext(r.ctx, registration.StoreHeader, old.Header())
 	res, err := r.pd.PutStore(ctx, &pdpb.PutStoreRequest{Header: r.header(), Store: firstStore()})
 	require.NoError(t, err)
-	require.Contains(t, res.Header.Error.GetMessage(), "Start the store with a build of level 9 or later")
+	require.Contains(t, res.Header.Error.GetMessage(), "Start the store with a build of level 10 or later")
 }

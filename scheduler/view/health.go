@@ -91,6 +91,7 @@ func Examine(l Leader, members []api.MemberHealth, refusals ...access.Refusal) a
 	e.encryption(all)
 	e.restores(v)
 	e.leases(v)
+	e.consumers(v)
 	e.keyspaces(v)
 	e.lockedOut(v, refusals)
 	e.settings(v)

@@ -23,7 +23,7 @@ func TestFormatsWaitForTheGate(t *testing.T) {
 		{"kv/raftstore/datadir/level.go", `Version$`, "FormatVersion = 1; levelledVersion = 2"},
 		{"kv/keys/keys.go", `(Tag|Suffix|Prefix)$|^Meta`, `
 			localPrefix = 0x01; bootstrapTag = 0x01; identTag = 0x02; raftTag = 0x02; metaTag = 0x03; voteHoldTag = 0x04; startsTag = 0x05;
-			dataKindTag = 0x06; safePointTag = 0x07; accessTag = 0x08; erasedTag = 0x09; gcTag = 0x0A;
+			dataKindTag = 0x06; safePointTag = 0x07; accessTag = 0x08; erasedTag = 0x09; gcTag = 0x0A; heldTag = 0x0B;
 			raftLogSuffix = 0x01; raftStateSuffix = 0x02; applyStateSuffix = 0x03; MetaRegionState = 0x01; MetaInstallMarker = 0x02`},
 		{"kv/raftstore/entry/entry.go", `^(Version|Put|Delete|DeleteRange|DeleteExpired)$`, `
 			Version = 1; Put = 1; Delete = 2; DeleteRange = 3; DeleteExpired = 4`},

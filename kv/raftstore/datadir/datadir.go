@@ -7,6 +7,7 @@
 //	starts     the numbers of the directory's starts, by which the scheduler recognises a copy
 //	data       raw keys or transactions
 //	safe point the txn safe point, below which versions may be missing
+//	held       the timestamps from which versions are kept for consumers
 //	gc         how far the old versions of each region are deleted
 //	access     who may do what
 //	erased     the deleted keyspaces whose data has left the files
@@ -53,6 +54,21 @@ func (d Directory) SafePoint() (uint64, error) {
 // SetSafePoint records the txn safe point.
 func (d Directory) SetSafePoint(point uint64) error {
 	return errors.Annotate(putNumber(d.RaftLog, keys.SafePoint(), point), "the directory's safe point")
+}
+
+// Held returns what SetHeld has recorded, or nil.
+func (d Directory) Held() (held registration.Held, err error) {
+	b, err := d.RaftLog.Record(keys.Held())
+	if err == nil && len(b) > 0 {
+		err = json.Unmarshal(b, &held)
+	}
+	return held, errors.Annotate(err, "the directory's holds of consumers")
+}
+
+// SetHeld records the holds of consumers.
+func (d Directory) SetHeld(held registration.Held) error {
+	b, _ := json.Marshal(held) // numbers always encode
+	return errors.Annotate(d.RaftLog.PutRecord(keys.Held(), b), "the directory's holds of consumers")
 }
 
 // GCProgress returns what package versiongc has recorded, or nil.

@@ -7,6 +7,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/feed"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/proto/region"
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // changeData converts a message of the feeds to the protocol's form.
@@ -60,7 +61,9 @@ func feedRows(e *feed.FeedEvent) []*cdcpb.Event_Row {
 			pb.OpType, pb.Value = cdcpb.Event_Row_DELETE, nil
 		}
 		if e.Old {
-			pb.OldValue = r.Old
+			if pb.OldValue = r.Old; r.Old != nil && len(r.Old) == 0 {
+				pb.Generation = registration.EmptyOld
+			}
 		}
 		rows[i] = pb
 	}

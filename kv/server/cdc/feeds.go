@@ -14,6 +14,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/server/closedts"
 	"github.com/shoal-kv/shoal/kv/storage"
+	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
 // Source has the regions of a store for its change feeds.
@@ -31,8 +32,9 @@ type Source interface {
 type Feeds struct {
 	source Source
 	closed *closedts.Service
-	// safePoint returns the txn safe point.
-	safePoint func() uint64
+	// safePoint returns the txn safe point, and oldestHeld what replaces it for the consumers of a keyspace.
+	safePoint  func() uint64
+	oldestHeld func(keyspace.Space) uint64
 	// wall is the clock that decides which raw values have expired.
 	wall func() time.Time
 	// allowed reports whether a feed may continue, which depends on the restrictions of keyspaces. reviewed are
@@ -80,13 +82,14 @@ const feedTick = 100 * time.Millisecond
 
 // NewFeeds returns the shell of a store's feeds. New must follow before the first stream. A quarter of
 // the memory is for reports that the machine has not received.
-func NewFeeds(limits feed.Limits, wall func() time.Time, logger *zap.Logger) *Feeds {
+func NewFeeds(limits feed.Limits, wall func() time.Time, oldestHeld func(keyspace.Space) uint64, logger *zap.Logger,
+) *Feeds {
 	f := &Feeds{
 		logger: logger, limits: limits, wall: wall, wake: make(chan struct{}, 1), done: make(chan struct{}),
 		streams: make(map[uint64]feedStream), watching: make(map[uint64]func()),
 		inputs: feedInputs{limit: limits.Memory / 4, lost: make(map[uint64]uint64), demands: make(map[uint64]uint64)},
 	}
-	f.gatherer.wake = f.signal
+	f.gatherer.wake, f.oldestHeld = f.signal, oldestHeld
 	limits.Memory -= limits.Memory / 4
 	f.machine = feed.New(limits)
 	return f
@@ -276,7 +279,7 @@ func (f *Feeds) readPage(q *feed.PageRequest) {
 	var page *feed.Page
 	q.Now = uint64(f.wall().Unix())
 	err := f.read(q.RegionID, func(snap storage.Snapshot) (err error) {
-		page, err = feed.ReadPage(snap, q, f.safePoint)
+		page, err = feed.ReadPage(snap, q, func() uint64 { return f.oldest(q.Request()) })
 		return err
 	})
 	f.call(func(m *feed.Machine, now time.Duration) {
@@ -285,6 +288,14 @@ func (f *Feeds) readPage(q *feed.PageRequest) {
 			m.Moved(now, []uint64{q.RegionID}, f.pair, f.source.View)
 		}
 	})
+}
+
+// oldest returns the oldest checkpoint that a feed may have.
+func (f *Feeds) oldest(q *feed.Request) uint64 {
+	if q.Held {
+		return f.oldestHeld(keyspace.SpaceOf(q.Start, q.Keyspace))
+	}
+	return f.safePoint()
 }
 
 func (f *Feeds) read(regionID uint64, use func(storage.Snapshot) error) error {

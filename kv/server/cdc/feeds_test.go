@@ -32,7 +32,7 @@ func (noRegions) View(uint64) *machine.RegionView { return nil }
 func TestStalledStreamEnds(t *testing.T) {
 	limits := feed.DefaultLimits()
 	limits.Stall = feedTick
-	f := NewFeeds(limits, time.Now, zap.NewNop())
+	f := NewFeeds(limits, time.Now, nil, zap.NewNop())
 	conn := serve(t, f, noRegions{})
 	ctx, cancel := context.WithTimeout(context.Background(), 2*requestTimeout)
 	defer cancel()

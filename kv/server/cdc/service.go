@@ -34,6 +34,7 @@ import (
 	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // Service implements cdcpb.ChangeDataServer.
@@ -200,6 +201,7 @@ func (s *Service) registerFeed(ctx context.Context, id uint64, req *cdcpb.Change
 		Stream: id, RegionID: req.RegionId, RequestID: req.RequestId, Version: req.RegionEpoch.GetVersion(),
 		Start: req.StartKey, End: req.EndKey, Checkpoint: req.CheckpointTs, Old: req.ExtraOp == kvrpcpb.ExtraOp_ReadOldValue,
 		Keyspace: slices.Contains(featuresOf(ctx), keyspaceFeeds), Gaps: wantsGaps(ctx),
+		Held: len(metadata.ValueFromIncomingContext(ctx, registration.HeldHeader)) > 0,
 		// Package watch of every release requests rawFeeds.
 		Alive: slices.Contains(featuresOf(ctx), rawFeeds),
 	}
@@ -226,7 +228,7 @@ func (s *Service) registerFeed(ctx context.Context, id uint64, req *cdcpb.Change
 			m.Refuse(now, q, err)
 			return
 		}
-		m.Register(now, q, f.source.View(q.RegionID), f.safePoint())
+		m.Register(now, q, f.source.View(q.RegionID), f.oldest(q))
 	})
 }
 

@@ -31,6 +31,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/internal/wait"
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 const (
@@ -77,8 +78,8 @@ func (p Page) pause() time.Duration {
 
 // Options configure a Worker.
 type Options struct {
-	// SafePoint returns the GC safe point, or 0 if there is nothing to delete.
-	SafePoint func() uint64
+	// Cluster returns the scheduler's latest answer, which has the GC safe point, or nil.
+	Cluster func() *registration.Cluster
 	// Leading lists the regions that this store leads at present.
 	Leading func() []*metapb.Region
 	// Collect deletes the old versions on one page of a region.
@@ -155,18 +156,19 @@ func (w *Worker) Run(ctx context.Context) {
 
 // round deletes the old versions of the regions that this store leads, except where this is already done.
 func (w *Worker) round(ctx context.Context) {
-	point := w.opts.SafePoint()
-	if point == 0 {
+	told := w.opts.Cluster()
+	if told == nil || told.GCSafePoint == 0 {
 		return
 	}
+	point := told.GCSafePoint
 	w.safePoint.Set(float64(point))
 	led := w.opts.Leading()
 	w.track(led, point)
 	if 0 < w.previous && w.previous < point {
-		w.collectChanges(ctx, led, point)
+		w.collectChanges(ctx, led, told)
 	}
 	w.previous = max(w.previous, point)
-	w.collectBacklog(ctx, led, point)
+	w.collectBacklog(ctx, led, told)
 	if w.unsaved && w.opts.Save != nil {
 		w.opts.Save(encodeProgress(w.progress))
 	}
@@ -189,10 +191,14 @@ func (w *Worker) track(led []*metapb.Region, point uint64) {
 	})
 }
 
-// collectChanges deletes the old versions of the keys that have changed since the previous round.
-func (w *Worker) collectChanges(ctx context.Context, led []*metapb.Region, point uint64) {
+// collectChanges deletes the old versions of the keys that have changed since the previous round. It
+// leaves the regions that consumers hold to the backlog.
+func (w *Worker) collectChanges(ctx context.Context, led []*metapb.Region, told *registration.Cluster) {
 	for _, r := range led {
-		c := &cursor{Pass{SafePoint: point, Collected: w.previous, DryRun: true}, r.StartKey}
+		if told.GCPoint(r.StartKey, r.EndKey) < told.GCSafePoint {
+			continue
+		}
+		c := &cursor{Pass{SafePoint: told.GCSafePoint, Collected: w.previous, DryRun: true}, r.StartKey}
 		for state := continues; state == continues; {
 			state = w.advance(ctx, r, c)
 		}
@@ -201,9 +207,13 @@ func (w *Worker) collectChanges(ctx context.Context, led []*metapb.Region, point
 
 // collectBacklog brings regions up to a safe point until there is a newer one. The regions that are least
 // behind come first, because their passes are the shortest.
-func (w *Worker) collectBacklog(ctx context.Context, led []*metapb.Region, point uint64) {
-	since := func(r *metapb.Region) uint64 { return w.progress[r.Id].since(point) }
-	backlog := slices.DeleteFunc(slices.Clone(led), func(r *metapb.Region) bool { return since(r) >= point })
+func (w *Worker) collectBacklog(ctx context.Context, led []*metapb.Region, told *registration.Cluster) {
+	points := make(map[uint64]uint64, len(led))
+	for _, r := range led {
+		points[r.Id] = told.GCPoint(r.StartKey, r.EndKey)
+	}
+	since := func(r *metapb.Region) uint64 { return w.progress[r.Id].since(points[r.Id]) }
+	backlog := slices.DeleteFunc(slices.Clone(led), func(r *metapb.Region) bool { return since(r) >= points[r.Id] })
 	slices.SortStableFunc(backlog, func(a, b *metapb.Region) int {
 		// Among full passes, the oldest comes first. Otherwise a store that needs more than a day for them would
 		// never reach its last regions.
@@ -211,13 +221,13 @@ func (w *Worker) collectBacklog(ctx context.Context, led []*metapb.Region, point
 	})
 	w.regions.Set(float64(len(led) - len(backlog)))
 	for pages := 0; len(backlog) > 0; pages++ {
-		if pages >= leastBacklogPages && w.opts.SafePoint() > point {
+		if pages >= leastBacklogPages && w.opts.Cluster().GCSafePoint > told.GCSafePoint {
 			return
 		}
 		r := backlog[0]
 		p := w.progress[r.Id]
 		if p.catchUp == nil {
-			p.catchUp = &cursor{Pass{SafePoint: point, Collected: since(r), DryRun: true}, r.StartKey}
+			p.catchUp = &cursor{Pass{SafePoint: points[r.Id], Collected: since(r), DryRun: true}, r.StartKey}
 		}
 		state := w.advance(ctx, r, p.catchUp)
 		if state == finished {

@@ -1,6 +1,7 @@
 package versiongc
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/internal/timestamp"
+	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // The old versions in each region are deleted once for each safe point, page by page. A region that fails is
@@ -28,10 +31,10 @@ func TestRegionsAreCollectedOnce(t *testing.T) {
 		fails := true
 		regions := []*metapb.Region{{Id: 1, StartKey: []byte("a")}, {Id: 2, StartKey: []byte("m")}}
 		w := Start(Options{
-			SafePoint: func() uint64 {
+			Cluster: func() *registration.Cluster {
 				mu.Lock()
 				defer mu.Unlock()
-				return point
+				return &registration.Cluster{GCSafePoint: point}
 			},
 			Leading: func() []*metapb.Region { return regions },
 			Collect: func(_ context.Context, r *metapb.Region, pass Pass, from []byte) (Page, error) {
@@ -80,7 +83,8 @@ func TestRateIsLimited(t *testing.T) {
 			return Page{Visited: keysPerSecond / 50, Next: []byte("x")}, nil
 		}
 		w := New(Options{
-			SafePoint: func() uint64 { return 1 }, Leading: func() []*metapb.Region { return []*metapb.Region{{}} },
+			Cluster: func() *registration.Cluster { return &registration.Cluster{GCSafePoint: 1} },
+			Leading: func() []*metapb.Region { return []*metapb.Region{{}} },
 			Collect: collect, Metrics: prometheus.NewRegistry(),
 		})
 		began := time.Now()
@@ -102,6 +106,7 @@ type rig struct {
 	hour  uint64
 	led   []*metapb.Region
 	saved []byte
+	told  registration.Cluster
 	// answer returns the page for a call. It may be nil.
 	answer func(id uint64, pass Pass, from []byte) (Page, error)
 	// calls has "REGION:COLLECTED-SAFEPOINT" for each first page, with "!" unless it is a dry run.
@@ -119,8 +124,12 @@ func newRig(t *testing.T, regions uint64) *rig {
 
 func (r *rig) restart() {
 	r.w = New(Options{
-		SafePoint: func() uint64 { return r.hour * timestamp.Span(time.Hour) },
-		Leading:   func() []*metapb.Region { return r.led }, Collect: r.collect,
+		Cluster: func() *registration.Cluster {
+			told := r.told
+			told.GCSafePoint = r.hour * timestamp.Span(time.Hour)
+			return &told
+		},
+		Leading: func() []*metapb.Region { return r.led }, Collect: r.collect,
 		Saved: r.saved, Save: func(b []byte) { r.saved = b },
 		Sleep:  func(context.Context, time.Duration) bool { return true },
 		Logger: zap.NewNop(), Metrics: prometheus.NewRegistry(),
@@ -133,7 +142,7 @@ func (r *rig) collect(_ context.Context, in *metapb.Region, pass Pass, from []by
 	if !pass.DryRun {
 		call += "!"
 	}
-	if from == nil {
+	if bytes.Equal(from, in.StartKey) {
 		r.calls = append(r.calls, call)
 	}
 	if r.answer == nil {
@@ -221,4 +230,21 @@ func FuzzProgress(f *testing.F) {
 		regions := decodeProgress(encoded)
 		require.Equal(t, regions, decodeProgress(encodeProgress(regions)))
 	})
+}
+
+// A consumer keeps only the versions of its own keyspace. When its hold ends, the next pass begins where the
+// last one has stopped.
+func TestAConsumerHoldsOnlyItsKeyspace(t *testing.T) {
+	r, hour := newRig(t, 2), timestamp.Span(time.Hour)
+	for _, in := range r.led {
+		in.StartKey, in.EndKey = keyspace.Range(keyspace.Txn, uint32(in.Id))
+	}
+	r.round(1, "1:0-1", "2:0-1")
+	r.told.Held = registration.Held{1: 2 * hour}
+	r.round(3, "2:1-3") // not all stores know the hold yet
+	r.told.HeldHeard = true
+	r.round(4, "2:3-4", "1:1-2")
+	r.round(5, "2:4-5")
+	r.told.Held = nil
+	r.round(6, "1:5-6", "2:5-6", "1:2-6")
 }
