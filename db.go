@@ -42,6 +42,8 @@ type DB struct {
 	contended, locks waitline.Lines[string]
 	hot              hotKeys
 	onAttempt        atomic.Pointer[func(context.Context, Attempt)]
+	// watchMemory is 0 except in tests, for the default of package watch.
+	watchMemory int
 	// refusal is nil unless all schedulers have refused the certificate at the last check (certificate.go).
 	refusal atomic.Pointer[pdapi.UnreachableError]
 

@@ -52,6 +52,11 @@ var (
 	// ErrGap means that watched keys may have changed without a [Change]: by a bulk load, a range deletion
 	// of one of TiKV's clients, or a recovery. Read them again, and watch from there.
 	ErrGap = errors.New("shoal: changes are missing")
+	// ErrFenced means that another watch has taken the name of a consumer, or that the consumer was deleted.
+	ErrFenced = errors.New("shoal: the consumer is fenced")
+	// ErrAcknowledged means that a batch has been acknowledged before, such as by a transaction that has ended
+	// with [ErrUndetermined].
+	ErrAcknowledged = errors.New("shoal: the batch is already acknowledged")
 )
 
 // Error is the type of this package's errors, apart from [ErrNotFound].
@@ -80,6 +85,7 @@ var kinds = map[errcode.Code]error{
 	errcode.Full: ErrFull, errcode.TooLarge: ErrTooLarge, errcode.TooOld: ErrTooOld,
 	errcode.NotInteger: ErrNotInteger, errcode.Overflow: ErrNotInteger, errcode.Invalid: ErrInvalid,
 	errcode.Denied: ErrDenied, errcode.Unsupported: ErrUnsupported, errcode.NotFound: ErrLeaseEnded,
+	errcode.Fenced: ErrFenced, errcode.Acknowledged: ErrAcknowledged,
 }
 
 // public converts an error of the packages below, which may be nil.

@@ -15,3 +15,6 @@ func (l *Lease) TakeTurn(ctx context.Context, key []byte) (release func()) {
 
 // Doubts reports whether the next Lock passes the line of the DB.
 func (l *Lease) Doubts(key []byte) bool { return (&Lock{lease: l, key: key}).isDoubtful() }
+
+// LimitWatches sets the memory of the DB's watches, in bytes.
+func (db *DB) LimitWatches(memory int) { db.watchMemory = memory }

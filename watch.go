@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"time"
 
+	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/watch"
 )
@@ -13,6 +15,8 @@ import (
 type Change struct {
 	// Value is nil if the key was deleted.
 	Key, Value []byte
+	// Old is the value before the change, with the option [OldValues]. It is nil if the key was absent.
+	Old []byte
 	// Timestamp is that of the commit. Concurrent transactions may have the same one.
 	Timestamp Timestamp
 }
@@ -23,7 +27,21 @@ type Batch struct {
 	// Timestamp is the moment up to which all changes have been returned. A watch that begins after it, for
 	// example after a restart of the program, misses no change and repeats none.
 	Timestamp Timestamp
+
+	cursor kvclient.Cursor
 }
+
+// A WatchOption changes what [DB.Watch] returns.
+type WatchOption func(*watchOptions)
+
+type watchOptions struct {
+	old, named bool
+	name       string
+	hold       time.Duration
+}
+
+// OldValues sets [Change.Old].
+func OldValues() WatchOption { return func(o *watchOptions) { o.old = true } }
 
 // Watch returns the changes of a range after a timestamp, each once. To keep a copy, read the range in a
 // View, and watch from its [Tx.Timestamp]. With 0, the watch begins at the present, which its first batch
@@ -34,13 +52,21 @@ type Batch struct {
 // [ErrTooOld] or [ErrGap] if the program must read the range again, [ErrDenied] if it has no grant or all
 // schedulers refuse its certificate, or [ErrTooLarge] if it is more than 256 MiB behind.
 //
-// Package [github.com/shoal-kv/shoal/watch] has more options, such as the previous values.
-func (db *DB) Watch(ctx context.Context, r Range, after Timestamp) iter.Seq2[Batch, error] {
+// With [Named], the cluster keeps the watch's position, and the watch may be any number of bytes behind.
+func (db *DB) Watch(ctx context.Context, r Range, after Timestamp, options ...WatchOption) iter.Seq2[Batch, error] {
+	var o watchOptions
+	for _, apply := range options {
+		apply(&o)
+	}
+	run := db.watch
+	if o.named {
+		run = db.consume
+	}
 	return func(yield func(Batch, error) bool) {
 		both, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(db.life, cancel)()
-		err := db.watch(both, keyrange.Range(r), after, func(b Batch) bool { return yield(b, nil) })
+		err := run(both, keyrange.Range(r), after, o, func(b Batch) bool { return yield(b, nil) })
 		switch {
 		case err == nil:
 		case db.life.Err() != nil:
@@ -52,7 +78,11 @@ func (db *DB) Watch(ctx context.Context, r Range, after Timestamp) iter.Seq2[Bat
 }
 
 // watch returns nil only after yield has returned false.
-func (db *DB) watch(ctx context.Context, r keyrange.Range, after Timestamp, yield func(Batch) bool) error {
+func (db *DB) watch(ctx context.Context, r keyrange.Range, after Timestamp, o watchOptions, yield func(Batch) bool,
+) error {
+	if o.hold != 0 && !o.named {
+		return errorf(ErrInvalid, "HoldFor needs the option Named")
+	}
 	present, err := db.kv.Keys().Timestamp(ctx)
 	if err != nil {
 		return err
@@ -62,7 +92,7 @@ func (db *DB) watch(ctx context.Context, r keyrange.Range, after Timestamp, yiel
 	}
 	w, err := watch.Open(ctx, db.cluster.Addresses(), watch.Options{
 		Prefix: r.CommonPrefix(), Keyspace: db.options.Keyspace, Txn: true, From: uint64(after), Sorted: true,
-		OwnKeys: true, NoBarrier: true, ClusterID: db.cluster.ID(),
+		Old: o.old, Held: o.named, Memory: db.watchMemory, OwnKeys: true, NoBarrier: true, ClusterID: db.cluster.ID(),
 		TLS: db.options.TLS, TLSConfig: db.options.TLSConfig,
 	})
 	if err != nil {
@@ -88,7 +118,7 @@ func (db *DB) watch(ctx context.Context, r keyrange.Range, after Timestamp, yiel
 func batchOf(from watch.Batch, r keyrange.Range) Batch {
 	b := Batch{Timestamp: Timestamp(from.Resolved)}
 	for _, c := range from.Changes {
-		change := Change{Key: c.Key, Timestamp: Timestamp(c.CommitTS)}
+		change := Change{Key: c.Key, Old: c.Old, Timestamp: Timestamp(c.CommitTS)}
 		if !c.Deleted {
 			change.Value = append([]byte{}, c.Value...)
 		}

@@ -177,6 +177,9 @@ func (w *Watcher) streamTo(id uint64) (*storeStream, error) {
 	}
 	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(w.ctx, "features", features, gap.Metadata, "true",
 		wire.WatcherHeader, w.options.ID))
+	if w.options.Held {
+		ctx = metadata.AppendToOutgoingContext(ctx, wire.HeldHeader, "true")
+	}
 	stream, err := cdcpb.NewChangeDataClient(conn).EventFeedV2(ctx)
 	if err != nil {
 		cancel()
@@ -346,12 +349,16 @@ func (w *Watcher) add(f *registration, row *cdcpb.Event_Row) {
 	}
 	key, ok := bytes.CutPrefix(row.Key, w.space.prefix)
 	hidden := !w.raw && (w.options.hides(key) || w.own.omits(key))
-	if !ok || hidden || !bytes.HasPrefix(key, w.options.Prefix) || !f.IsNew(stored, row.CommitTs) {
+	if !ok || hidden || w.sorter.Drops(row.CommitTs) || !bytes.HasPrefix(key, w.options.Prefix) ||
+		!f.IsNew(stored, row.CommitTs) {
 		return
 	}
 	c := Change{
 		Key: key, Value: row.Value, Old: row.OldValue, Deleted: row.OpType == cdcpb.Event_Row_DELETE,
 		StartTS: row.StartTs, CommitTS: row.CommitTs,
+	}
+	if row.Generation == wire.EmptyOld {
+		c.Old = []byte{}
 	}
 	if row.ExpireTsUnixSecs > 0 {
 		c.Expires = time.Unix(int64(min(row.ExpireTsUnixSecs, math.MaxInt64)), 0)

@@ -42,6 +42,7 @@ func newRig(t *testing.T, o Options) *rig {
 	r.Watcher = &Watcher{
 		options: o, ranges: watchprogress.New(nil, nil, 10), first: 10, unsure: !o.Txn, pd: new(pdgrpc.Client),
 		stores: map[uint64]*storeStream{1: r.to}, ctx: context.Background(), named: map[uint64]*metapb.Peer{},
+		sorter: newSorter(),
 	}
 	r.room, r.ranges.Limit = sync.NewCond(&r.mu), o.Memory
 	r.feed()

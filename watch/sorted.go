@@ -1,41 +1,26 @@
 package watch
 
-import (
-	"bytes"
-	"cmp"
-	"slices"
-)
+import "github.com/shoal-kv/shoal/internal/watchprogress"
 
-// sorter holds changes back until Resolved has reached them, for Options.Sorted.
-type sorter struct {
-	changes []Change
-	bytes   int
-	// resolved is that of the last call of release.
-	resolved uint64
+func newSorter() watchprogress.Sorter[Change] {
+	return watchprogress.Sorter[Change]{Describe: func(c *Change) watchprogress.Item {
+		return watchprogress.Item{CommitTS: c.CommitTS, StartTS: c.StartTS, Key: c.Key, Size: c.size()}
+	}}
 }
 
-// release adds changes, and returns those up to resolved in the order of their transactions.
-func (s *sorter) release(changes []Change, resolved uint64) (ready []Change) {
-	for i := range changes {
-		s.bytes += changes[i].size()
+// sort holds the changes of a batch back until Resolved has reached them, for Options.Sorted. The caller
+// holds mu.
+func (w *Watcher) sort(b *Batch) {
+	for _, c := range b.Changes {
+		w.sorter.Add(c)
 	}
-	if s.changes = append(s.changes, changes...); resolved <= s.resolved {
-		return nil
+	if b.Changes, b.Resolved = w.sorter.Release(b.Resolved); w.options.Held {
+		w.sorter.Shrink(w.options.Memory)
 	}
-	s.resolved = resolved
-	var later []Change
-	for _, c := range s.changes {
-		if c.CommitTS > resolved {
-			later = append(later, c)
-		} else {
-			ready, s.bytes = append(ready, c), s.bytes-c.size()
-		}
+	if w.sorter.Bytes > w.options.Memory || w.sorter.Exhausted() {
+		w.err, w.sorter = &LimitError{w.options.Memory}, newSorter()
+		signal(w.more)
 	}
-	s.changes = later
-	slices.SortFunc(ready, func(a, b Change) int {
-		return cmp.Or(cmp.Compare(a.CommitTS, b.CommitTS), cmp.Compare(a.StartTS, b.StartTS), bytes.Compare(a.Key, b.Key))
-	})
-	return ready
 }
 
 // size is the approximate memory of a change.

@@ -74,6 +74,10 @@ type Options struct {
 	// NoBarrier keeps the watcher from holding back gc, and Hold has no effect. The watcher then gets a
 	// *TooOldError if it is further behind than gc's life-time.
 	NoBarrier bool
+	// Held is for the watch of a consumer, which package shoal and the HTTP gateway provide. From may then be as
+	// old as the keyspace's consumers keep the changes, and the watcher sets no barrier. With Sorted, it returns
+	// the oldest changes that fit into Memory before its *LimitError, so that the next watcher gets further.
+	Held bool
 	// ManualAck is for a program that saves batches later than its next call of Next. The cluster then keeps
 	// old versions from the last timestamp of Watcher.Ack on. Without it, each call of Next acknowledges the
 	// batch before.
@@ -198,7 +202,7 @@ type Watcher struct {
 	changes []Change
 	resets  []Range
 	gaps    []Gap
-	sorter  sorter
+	sorter  watchprogress.Sorter[Change]
 	// first is the Resolved of the first batch, until that is returned. It waits while unsure is set: the
 	// cluster may hold raw keys, whose present values must precede any Resolved. empty is set if a store has
 	// reported that the cluster holds nothing yet.
@@ -230,7 +234,10 @@ func Open(ctx context.Context, schedulers []string, o Options) (*Watcher, error)
 	if o.Memory < 0 {
 		return nil, errors.Errorf("Options.Memory is %d; it must be at least 0", o.Memory)
 	}
-	o.Memory = cmp.Or(o.Memory, defaultMemory)
+	if o.Held && o.AllKeyspaces {
+		return nil, errors.New("Options.Held is for one keyspace, and contradicts Options.AllKeyspaces")
+	}
+	o.Memory, o.NoBarrier = cmp.Or(o.Memory, defaultMemory), o.NoBarrier || o.Held
 	if o.Warn == nil {
 		o.Warn = func(string) {}
 	}
@@ -244,6 +251,7 @@ func Open(ctx context.Context, schedulers []string, o Options) (*Watcher, error)
 	w := &Watcher{
 		options: o, barrier: "watch-" + o.ID, look: make(chan struct{}, 1), more: make(chan struct{}, 1),
 		cluster: cluster, named: make(map[uint64]*metapb.Peer), stores: make(map[uint64]*storeStream),
+		sorter: newSorter(),
 	}
 	w.room, w.from = sync.NewCond(&w.mu), o.From > 0
 	if err := w.begin(ctx); err != nil {
@@ -330,10 +338,7 @@ func (w *Watcher) take() (b Batch, ok bool, err error) {
 	w.resets, w.changes, w.gaps, w.waiting = nil, nil, nil, 0
 	w.room.Broadcast()
 	if w.options.Sorted && !w.raw {
-		if b.Changes = w.sorter.release(b.Changes, b.Resolved); w.sorter.bytes > w.options.Memory {
-			w.err, w.sorter = &LimitError{w.options.Memory}, sorter{}
-			signal(w.more)
-		}
+		w.sort(&b)
 	}
 	if len(b.Changes)+len(b.Reset)+len(b.Gaps) == 0 && b.Resolved <= w.returned {
 		return b, false, nil
@@ -455,8 +460,10 @@ func (w *Watcher) hold(ctx context.Context, at uint64, barrier bool) (err error)
 	if !barrier || status.Code(err) == codes.PermissionDenied && w.options.Hold == 0 {
 		at = max(at, progress)
 		var h pdgrpc.History
-		h, err = w.pd.History(ctx, "")
-		least = h.SafePoint
+		h, err = w.pd.History(ctx, w.options.Keyspace)
+		if least = h.SafePoint; w.options.Held {
+			least = h.Held
+		}
 	}
 	if err == nil && least > at {
 		return &TooOldError{From: at, SafePoint: least}

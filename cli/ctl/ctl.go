@@ -116,6 +116,7 @@ environment variable ` + endpointsVariable + `, or where "shoal playground" has 
 		recoverCommand(opts),
 		upgradeCommand(opts), gcCommand(opts), dataCommand(opts), keyspaceCommand(opts), accessCommand(opts),
 		watchCommand(opts), auditLogCommand(opts), leaseCommand(opts), lockCommand(opts), lockGuardCommand(),
+		consumerCommand(opts),
 		debugCommand(opts), backupCommand(opts), restoreCommand(opts),
 	)
 	opts.wrapCommands(cmd)

@@ -20,6 +20,9 @@ const longestPause = 16 * time.Millisecond
 // Apply performs a request. For transactions it is serializable over all keys that it names. A request for
 // raw keys is atomic only if it names one key; with more keys it cannot have checks or adds.
 func (c *Client) Apply(ctx context.Context, r *Request) (Result, error) {
+	if len(r.Acks) > 0 && r.Transaction == nil {
+		return c.applyAcks(ctx, *r)
+	}
 	if err := r.Validate(c.Raw()); err != nil {
 		return Result{}, err
 	}

@@ -117,7 +117,9 @@ type Request struct {
 	Snapshot Snapshot
 	// Transaction is nil unless the request commits after reads of earlier requests.
 	Transaction *Transaction
-	Admit       Admit
+	// Acks are the batches of consumers that the request acknowledges.
+	Acks  []Cursor
+	Admit Admit
 }
 
 // Result is the result of a request.
@@ -137,7 +139,9 @@ func (r *Request) Has(kind Kind) bool {
 }
 
 // Writes reports whether the request can change a key.
-func (r *Request) Writes() bool { return r.Has(Put) || r.Has(Delete) || r.Computes() }
+func (r *Request) Writes() bool {
+	return r.Has(Put) || r.Has(Delete) || r.Computes() || len(r.Acks) > 0
+}
 
 // Computes reports whether the request has an operation that computes.
 func (r *Request) Computes() bool {
@@ -188,7 +192,7 @@ func (r *Request) Validate(raw bool) error {
 		}
 	}
 	switch {
-	case len(keys) == 0:
+	case len(keys)+len(r.Acks) == 0:
 		return errcode.Errorf(errcode.Invalid, "the request has no operation")
 	case r.Locking != 0 && len(r.Ops[0].Value) == 0:
 		return errcode.Errorf(errcode.Invalid, "the value of a lock is empty: send one, such as the holder's name")

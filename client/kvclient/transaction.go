@@ -60,13 +60,13 @@ func (r *Request) validateTransaction(raw bool) error {
 		return errcode.Errorf(errcode.Unsupported, "raw keys have no transactions")
 	case len(r.Ops) > MaxWrites || len(t.Keys)+len(t.Ranges) > MaxReads || size > MaxBytes:
 		return ErrLargeTransaction
-	case len(r.Checks) > MaxOps:
+	case len(r.Checks)+len(r.Acks) > MaxOps:
 		return ErrTooManyOps
 	case r.Receipt != nil:
-		return errcode.Errorf(errcode.Invalid, "a commit with read or transaction takes no Idempotency-Key: the ID of a transaction makes "+
-			"it safe to repeat")
+		return errcode.Errorf(errcode.Invalid, "a commit with read, transaction or acks takes no Idempotency-Key: the ID "+
+			"of a transaction or an acknowledgement makes it safe to repeat")
 	case !r.Writes() || r.Has(Get) || len((&Request{Ops: r.Ops}).Keys()) < len(r.Ops):
-		return errcode.Errorf(errcode.Invalid, "a commit with read or transaction must write, each key once, and cannot have gets")
+		return errcode.Errorf(errcode.Invalid, "a commit with read, transaction or acks must write, each key once, and cannot have gets")
 	}
 	return nil
 }
@@ -94,6 +94,21 @@ func (c *Client) applyTransaction(ctx context.Context, r *Request) (Result, erro
 	})
 }
 
+// applyAcks is Apply for a request that acknowledges, and has not read before. It is a transaction that
+// begins now.
+func (c *Client) applyAcks(ctx context.Context, r Request) (Result, error) {
+	for retry := false; ; retry = true {
+		s, err := c.Snapshot(ctx, Level{})
+		if err != nil {
+			return Result{}, err
+		}
+		r.Transaction = &Transaction{ReadAt: s.TS, Retry: retry}
+		if res, err := c.Apply(ctx, &r); errcode.Of(err) != errcode.Changed {
+			return res, err
+		}
+	}
+}
+
 // commitExclusive returns the outcome that all copies of a request share. Each error but Undetermined has
 // RolledBack set.
 func (c *Client) commitExclusive(ctx context.Context, r *Request) (Result, error) {
@@ -119,7 +134,14 @@ func (c *Client) commitExclusive(ctx context.Context, r *Request) (Result, error
 // primary returns the least key that a commit writes. It must follow from the request alone, and the rows of
 // leases do not. So a commit in which such a row would come first also deletes the least reserved key.
 func (r *Request) primary() []byte {
-	least := slices.MinFunc(r.Ops, func(a, b Op) int { return bytes.Compare(a.Key, b.Key) }).Key
+	written := make([][]byte, 0, len(r.Ops)+len(r.Acks))
+	for _, op := range r.Ops {
+		written = append(written, op.Key)
+	}
+	for _, at := range r.Acks {
+		written = append(written, consumerKey(at.Name))
+	}
+	least := slices.MinFunc(written, bytes.Compare)
 	if slices.ContainsFunc(r.Ops, r.expires) && bytes.Compare(least, receipts.Start) > 0 {
 		return receipts.Start
 	}
@@ -140,7 +162,12 @@ func (c *Client) prepare(ctx context.Context, r *Request, terms keyclient.Terms)
 			txn.DependOn(part)
 		}
 	}
-	if primary := r.primary(); IsReceipt(primary) {
+	for _, at := range r.Acks {
+		if err := c.Ack(ctx, txn, at); err != nil {
+			return nil, err
+		}
+	}
+	if primary := r.primary(); bytes.Equal(primary, receipts.Start) {
 		_ = txn.Write(keyclient.Write{Op: atomicpb.Delete, Key: primary}) // the commit reports it
 	}
 	if !slices.ContainsFunc(r.Ops, r.expires) {
@@ -173,7 +200,7 @@ func (r *Request) commitError(err error) error {
 	const advice = "and nothing was written: run the transaction again from its first read"
 	key := conflict.Key
 	if IsReceipt(key) {
-		return errcode.Errorf(errcode.Changed, "another transaction has changed a lease or a TTL of this transaction, "+advice)
+		return errcode.Errorf(errcode.Changed, "another transaction has changed a lease, a TTL or a consumer of this transaction, "+advice)
 	}
 	inRange := slices.ContainsFunc(r.Transaction.Ranges, func(in keyrange.Range) bool { return in.Contains(key) })
 	isRead := slices.ContainsFunc(r.readKeys(), func(read []byte) bool { return bytes.Equal(read, key) })

@@ -55,6 +55,8 @@ const (
 	CheckFailed
 	Changed
 	KeyReused
+	Fenced
+	Acknowledged
 )
 
 // Public returns the code that users see. It omits the causes that only our own advice distinguishes.
@@ -75,6 +77,7 @@ var names = []string{
 	Throttled: "busy", Denied: "denied", NotInteger: "not_integer", Overflow: "overflow", Conflict: "conflict",
 	Undetermined: "undetermined", Unsupported: "unsupported", WrongMethod: "wrong_method", NotFound: "not_found",
 	Unauthenticated: "unauthenticated", CheckFailed: "check_failed", Changed: "changed", KeyReused: "key_reused",
+	Fenced: "fenced", Acknowledged: "acknowledged",
 }
 
 // String returns the name of the public code in the HTTP API.

@@ -7,6 +7,8 @@ import "bytes"
 const (
 	// Prefix begins the keys of all receipts, in each keyspace.
 	Prefix = "\xff\xffshoal/"
+	// ConsumerPrefix begins the keys of consumers' positions. It sorts after all receipts and leases.
+	ConsumerPrefix = Prefix + "watch/"
 	// MaxSmall limits the key and the value of a small receipt together, in bytes. Only the results of many
 	// adds, or many failed checks, need more.
 	MaxSmall = 512

@@ -66,7 +66,10 @@ func overwhelmed(err error) bool {
 
 // ownFeed names the feed that has only the prefix of the watcher's keys.
 func (w *watcher) ownFeed() feedName {
-	return feedName{space: w.live.name.space, prefix: string(w.keys.CommonPrefix()), single: w.params.has("key")}
+	return feedName{
+		space: w.live.name.space, prefix: string(w.keys.CommonPrefix()), single: w.params.has("key"),
+		old: w.live.name.old, held: w.consumer != nil,
+	}
 }
 
 // abandon leaves a shared feed that other keys may have overwhelmed. The watcher reads that period from a
@@ -92,7 +95,7 @@ func (w *watcher) abandon(f *feed) error {
 // during that pause.
 func (w *watcher) catchUp(until uint64, timer <-chan time.Time) (over bool, err error) {
 	name := w.live.name
-	if w.narrow {
+	if w.narrow = w.narrow || w.consumer != nil; w.narrow {
 		name = w.ownFeed()
 	}
 	w.past, err = w.gateway.feeds.catchUp(w.caller, name, w.at, until)

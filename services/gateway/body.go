@@ -106,6 +106,7 @@ func parseBody(body []byte, encoding form.Form) (r *kvclient.Request, err error)
 		commitFields
 		Checks list `json:"checks"`
 		Ops    list `json:"ops"`
+		Acks   list `json:"acks"`
 	}
 	r = new(kvclient.Request)
 	body = bytes.TrimPrefix(body, []byte(byteOrderMark))
@@ -124,6 +125,9 @@ func parseBody(body []byte, encoding form.Form) (r *kvclient.Request, err error)
 	}
 	if err == nil {
 		r.Ops, err = parseEach("ops", lists.Ops, encoding, parseOp)
+	}
+	if err == nil {
+		r.Acks, err = parseEach("acks", lists.Acks, encoding, parseAck)
 	}
 	if err != nil && errcode.Of(err) != errcode.TooLarge {
 		err = errcode.Errorf(errcode.Invalid, `the body is not {"checks":[…],"ops":[…]}: %.300s`, err)
@@ -151,7 +155,7 @@ type list []json.RawMessage
 func (l *list) UnmarshalJSON(text []byte) error {
 	var counted []ignored
 	if err := json.Unmarshal(text, &counted); err != nil {
-		return errors.New("checks, ops, keys and ranges must be lists")
+		return errors.New("checks, ops, acks, keys and ranges must be lists")
 	}
 	if len(counted) > max(kvclient.MaxWrites, kvclient.MaxReads) {
 		return kvclient.ErrLargeTransaction

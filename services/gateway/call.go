@@ -45,10 +45,13 @@ var routes = map[string]route{
 	"POST begin":  {(*call).beginTransaction, strings.Fields(always)},
 	"POST turn":   {(*call).awaitTurn, strings.Fields("key waited" + always)},
 	"POST batch":  {(*call).post, strings.Fields("ttl" + levels + always)},
-	"GET watch":   {(*call).watch, strings.Fields("key prefix start end from wait" + always)},
+	"GET watch":   {(*call).watch, strings.Fields("key prefix start end from cursor old wait" + always)},
 	"POST hold":   {(*call).holdSnapshot, strings.Fields("at" + always)},
 
 	"POST delete_range": {(*call).deleteRange, strings.Fields("until" + always)},
+
+	"POST consumers/{name}":   {(*call).takeConsumer, strings.Fields("from hold" + always)},
+	"DELETE consumers/{name}": {(*call).deleteConsumer, strings.Fields(always)},
 
 	"POST leases":            {(*call).grantLease, strings.Fields(always)},
 	"GET leases":             {(*call).listLeases, strings.Fields("limit cursor" + always)},
@@ -68,7 +71,8 @@ type call struct {
 	route string
 	// resource is the name of the route in the path, also if the method is wrong.
 	resource string
-	// keyspace and mode are empty directly below /v1. pathKey is nil unless the path has a key or a lease.
+	// keyspace and mode are empty directly below /v1. pathKey is nil unless the path has a key, a lease or a
+	// consumer.
 	keyspace, mode string
 	pathKey        []byte
 	params         params
@@ -151,9 +155,11 @@ func (c *call) parsePath() {
 		ok = ok && (c.mode == "txn" || c.mode == "raw")
 	}
 	name, key, hasKey := strings.Cut(rest, "/")
-	named := name == "keys" || name == "leases"
+	named := name == "keys" || name == "leases" || name == "consumers"
 	if hasKey && name == "leases" {
 		name, key = leaseResource(key)
+	} else if hasKey && name == "consumers" {
+		name = "consumers/{name}"
 	}
 	if hasKey {
 		c.pathKey = []byte(key)
@@ -220,7 +226,8 @@ func (c *call) other() error {
 	switch methods := c.methods(); {
 	case len(methods) == 0:
 		return errcode.Errorf(errcode.Invalid, "there is no route %.10s %.100q: below /v1 are keys/KEY, scan, count, watch, "+
-			"leases, and for POST atomic, batch, begin, delete_range and hold; /openapi.json describes all", c.r.Method, c.r.URL.Path)
+			"consumers/NAME, leases, and for POST atomic, batch, begin, delete_range and hold; /openapi.json describes all",
+			c.r.Method, c.r.URL.Path)
 	case !slices.Contains(methods, c.r.Method):
 		allowed := strings.Join(methods, ", ")
 		c.w.Header().Set("Allow", allowed)
@@ -272,7 +279,7 @@ var statuses = map[errcode.Code]int{
 	errcode.NotFound: 404, errcode.Conflict: 409, errcode.NotInteger: 409, errcode.Overflow: 409,
 	errcode.TooOld: 410, errcode.CheckFailed: 412, errcode.TooLarge: 413, errcode.KeyReused: 422,
 	errcode.Throttled: 429, errcode.Unavailable: 503, errcode.Undetermined: 504, errcode.Full: 507,
-	errcode.WrongMethod: 405, errcode.Changed: 412,
+	errcode.WrongMethod: 405, errcode.Changed: 412, errcode.Fenced: 409, errcode.Acknowledged: 409,
 }
 
 // fail answers with an error. In a stream that has begun, it is the last event.

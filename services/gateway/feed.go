@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 	"sort"
 	"sync"
@@ -11,6 +10,7 @@ import (
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/watchprogress"
 	"github.com/shoal-kv/shoal/watch"
 )
 
@@ -28,34 +28,41 @@ const (
 	// maxPending limits the changes above the resolved timestamp.
 	maxPending = 64 << 20
 	// eventBytes is the size after which an event ends, at the next timestamp.
-	eventBytes = 1 << 20
+	eventBytes = watchprogress.BatchBytes
 )
 
 // change is an entry of a log.
 type change struct {
 	position uint64
 	kvclient.Row
+	// commitTS is 0 for a raw key. old is nil unless the feed has old values.
+	commitTS uint64
+	old      []byte
 	// text is the row as JSON in the usual encoding, or nil for a large row.
 	text []byte
 }
 
-func (c *change) size() int { return c.Memory() + len(c.text) }
+func (c *change) size() int { return c.Memory() + len(c.old) + len(c.text) }
+
+func (c *change) describe() watchprogress.Item {
+	return watchprogress.Item{CommitTS: c.position, Key: c.Key, Size: c.Memory() + len(c.old)}
+}
 
 var changeFormat = rowFormat{encoding: form.Text, value: true, version: true}
 
-func newChange(from *watch.Change, raw bool) change {
-	c := change{position: from.CommitTS, Row: kvclient.Row{Key: from.Key}}
+func newChange(from *watch.Change, of feedName) change {
+	c := change{position: from.CommitTS, Row: kvclient.Row{Key: from.Key}, commitTS: from.CommitTS, old: from.Old}
 	if !from.Deleted {
 		if c.Value, c.Version = from.Value, kvclient.TxnVersion(from.CommitTS); c.Value == nil {
 			c.Value = []byte{}
 		}
-		if raw {
+		if of.raw {
 			c.Version = kvclient.RawVersion(c.Value)
 		}
 	}
-	if len(c.Key)+len(c.Value) <= freeBytes {
+	if len(c.Key)+len(c.Value)+len(c.old) <= freeBytes {
 		var text bytes.Buffer
-		changeFormat.write(&text, &c.Row)
+		changeFormat.writeChange(&text, &c, of.old)
 		c.text = bytes.Clone(text.Bytes())
 	}
 	return c
@@ -81,14 +88,14 @@ type view struct {
 // a watcher that continues from the middle of one timestamp would miss the rest.
 func (v *view) after(at uint64, keys keyrange.Range) (changes []change, end uint64) {
 	rest := v.log[sort.Search(len(v.log), func(i int) bool { return v.log[i].position > at }):]
-	size := 0
-	for i := range rest {
-		if size >= eventBytes && rest[i].position != rest[i-1].position {
-			return rest[:i], rest[i-1].position
+	n, size := watchprogress.BatchEnd(rest, func(c *change) watchprogress.Item {
+		if !keys.Contains(c.Key) {
+			return watchprogress.Item{CommitTS: c.position}
 		}
-		if keys.Contains(rest[i].Key) {
-			size += rest[i].Memory()
-		}
+		return c.describe()
+	})
+	if n < len(rest) {
+		return rest[:n], rest[n-1].position
 	}
 	if size == 0 {
 		rest = nil
@@ -106,8 +113,8 @@ type feed struct {
 	accounted int
 
 	// Only the feed's goroutine uses these. pending are the changes of transactions above resolved.
-	pending                []change
-	pendingBytes, logBytes int
+	pending  watchprogress.Sorter[change]
+	logBytes int
 
 	mu  sync.Mutex
 	now view
@@ -118,7 +125,8 @@ type feed struct {
 func newFeed(name feedName, from, until uint64) *feed {
 	return &feed{
 		name: name, from: from, until: until, waiters: make(map[string][]chan struct{}),
-		now: view{floor: from, head: from, changed: make(chan struct{})},
+		pending: watchprogress.Sorter[change]{Describe: (*change).describe},
+		now:     view{floor: from, head: from, changed: make(chan struct{})},
 	}
 }
 
@@ -193,11 +201,11 @@ func (f *feed) add(b *watch.Batch, keep int) error {
 	case f.name.raw:
 		for i := range b.Changes {
 			v.head++
-			ready = append(ready, newChange(&b.Changes[i], true))
+			ready = append(ready, newChange(&b.Changes[i], f.name))
 			ready[i].position = v.head
 		}
 	default:
-		ready, v.head = f.release(b, v.resolved), b.Resolved
+		ready, v.head = f.release(b)
 	}
 	if f.until == 0 {
 		f.trim(&v, keep)
@@ -206,35 +214,28 @@ func (f *feed) add(b *watch.Batch, keep int) error {
 		f.logBytes += ready[i].size()
 	}
 	v.log, v.resolved = append(v.log, ready...), b.Resolved
-	v.done = f.until != 0 && (v.head >= f.until || f.logBytes >= keptBytes)
+	v.done = f.until != 0 && (v.head >= f.until || f.logBytes >= keptBytes || f.pending.Exhausted())
 	f.publish(v, len(ready) > 0 || restarts && v.resolved > 0 || v.done)
 	f.notify(b.Changes, restarts && v.resolved > 0)
-	if f.pendingBytes > maxPending {
+	if f.pending.Bytes > maxPending {
 		return errcode.Errorf(errcode.TooOld, "more than %d MiB of changes wait for the resolved timestamp, because the "+
 			"watch is far behind or a transaction is unfinished: scan again", maxPending>>20)
 	}
 	return nil
 }
 
-// release adds the changes of transactions to pending, and returns those up to Resolved in commit order.
+// release adds the changes of transactions to pending, and returns those up to until in commit order.
 // watch.Options.Sorted would do the same, but hide the other changes from the long polls for single keys.
-func (f *feed) release(b *watch.Batch, before uint64) (ready []change) {
+func (f *feed) release(b *watch.Batch) (ready []change, until uint64) {
 	for i := range b.Changes {
-		f.pending = append(f.pending, newChange(&b.Changes[i], false))
-		f.pendingBytes += f.pending[len(f.pending)-1].Memory()
+		if c := &b.Changes[i]; !f.pending.Drops(c.CommitTS) {
+			f.pending.Add(newChange(c, f.name))
+		}
 	}
-	if b.Resolved == before {
-		return nil
+	if ready, until = f.pending.Release(b.Resolved); f.name.held {
+		f.pending.Shrink(maxPending)
 	}
-	slices.SortFunc(f.pending, func(a, b change) int {
-		return cmp.Or(cmp.Compare(a.position, b.position), bytes.Compare(a.Key, b.Key))
-	})
-	n := sort.Search(len(f.pending), func(i int) bool { return f.pending[i].position > b.Resolved })
-	ready, f.pending = f.pending[:n], append([]change(nil), f.pending[n:]...)
-	for i := range ready {
-		f.pendingBytes -= ready[i].Memory()
-	}
-	return ready
+	return ready, until
 }
 
 // trim drops the oldest positions of a log that is too large. It must copy the remaining changes, because

@@ -29,6 +29,8 @@ type feedName struct {
 	prefix string
 	// single is set if the feed has only the key that equals prefix.
 	single bool
+	// old is set if the changes have old values, and held if a consumer catches up on the feed.
+	old, held bool
 }
 
 // nameFeed returns the feed for the watchers of a prefix. For transactions it ends after the first / or :, so
@@ -67,6 +69,7 @@ func newFeeds(g *Gateway) *feeds {
 // joinFeed returns the feed with the present changes of a prefix. All changes after its return are in it.
 func (c *call) joinFeed(prefix []byte) (*feed, error) {
 	name := nameFeed(c.client.space, prefix)
+	name.old = c.params.flag("old")
 	for end := time.Now().Add(c.timeout); ; {
 		f, err := c.gateway.feeds.join(c, func(f *feed) bool { return f.name == name && f.until == 0 },
 			func() *feed { return newFeed(name, 0, 0) })
@@ -94,7 +97,7 @@ func (fs *feeds) catchUp(caller string, name feedName, from, until uint64) (*fee
 func (fs *feeds) account(f *feed) (keep int, err error) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	f.accounted = f.logBytes + f.pendingBytes
+	f.accounted = f.logBytes + f.pending.Bytes
 	total := func() (sum int) {
 		for _, other := range fs.all {
 			sum += other.accounted
@@ -120,6 +123,8 @@ func (f *feed) run(ctx context.Context, g *Gateway) {
 	_, behind := stderrors.AsType[*watch.LimitError](err)
 	switch {
 	case err == nil:
+	case behind && f.name.held: // the next feed begins at the same changes
+		f.fail(errcode.Errorf(errcode.Unavailable, "%v", err))
 	case old || behind:
 		f.fail(errcode.Errorf(errcode.TooOld, "%v", err))
 	case errcode.OfAny(err) == errcode.Disabled:
@@ -135,7 +140,7 @@ func (f *feed) fill(ctx context.Context, g *Gateway, opened func()) error {
 	// Without NoBarrier, any reader could use the gateway's right admin to hold back gc.
 	o := watch.Options{
 		Prefix: []byte(f.name.prefix), Keyspace: f.name.keyspace, Txn: !f.name.raw, From: f.from, Memory: maxPending,
-		OwnKeys: true, NoBarrier: true,
+		Old: f.name.old, Held: f.name.held, OwnKeys: true, NoBarrier: true,
 		Warn: func(text string) { g.log.Warn("a change feed is disturbed", zap.String("reason", text)) },
 	}
 	o.TLS.CA, o.TLS.Cert, o.TLS.Key = g.options.Files.CA, g.options.Files.Cert, g.options.Files.Key

@@ -250,7 +250,7 @@ func TestFeedsShareTheirMemory(t *testing.T) {
 	keep, err := fs.account(small)
 	require.NoError(t, err)
 	require.Equal(t, 8<<20, keep)
-	large.pendingBytes = maxFeedBytes + 1
+	large.pending.Bytes = maxFeedBytes + 1
 	_, err = fs.account(large)
 	require.Equal(t, errcode.Throttled, errcode.Of(err))
 	_, err = fs.account(small)

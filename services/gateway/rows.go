@@ -23,6 +23,28 @@ type rowFormat struct {
 
 // write writes a row in the form of `shoal ctl kv export`.
 func (f rowFormat) write(w io.Writer, r *kvclient.Row) {
+	f.writeFields(w, r)
+	put(w, "}")
+}
+
+// writeChange writes a change. One of a transaction has its timestamp, and with old its former value.
+func (f rowFormat) writeChange(w io.Writer, c *change, old bool) {
+	if old && !utf8.Valid(c.old) {
+		f.encoding = form.Base64
+	}
+	encoding := f.writeFields(w, &c.Row)
+	if old {
+		put(w, `,"old":`)
+		writeValue(w, c.old, encoding)
+	}
+	if c.commitTS != 0 {
+		put(w, `,"timestamp":`+jsonTimestamp(c.commitTS))
+	}
+	put(w, "}")
+}
+
+// writeFields writes a row without its closing brace, and returns its encoding.
+func (f rowFormat) writeFields(w io.Writer, r *kvclient.Row) form.Form {
 	encoding := f.encoding
 	if encoding == form.Text && (!utf8.Valid(r.Key) || f.value && !utf8.Valid(r.Value)) {
 		encoding = form.Base64
@@ -31,16 +53,21 @@ func (f rowFormat) write(w io.Writer, r *kvclient.Row) {
 	writeString(w, r.Key, encoding)
 	if f.value {
 		put(w, `,"value":`)
-		if r.Value == nil {
-			put(w, "null")
-		} else {
-			writeString(w, r.Value, encoding)
-		}
+		writeValue(w, r.Value, encoding)
 	}
 	if f.version {
 		put(w, `,"version":`+quotedOrNull(r.Version))
 	}
-	put(w, `,"encoding":"`+string(encoding)+`"}`)
+	put(w, `,"encoding":"`+string(encoding)+`"`)
+	return encoding
+}
+
+func writeValue(w io.Writer, value []byte, encoding form.Form) {
+	if value == nil {
+		put(w, "null")
+	} else {
+		writeString(w, value, encoding)
+	}
 }
 
 func put(w io.Writer, text string) { _, _ = io.WriteString(w, text) }

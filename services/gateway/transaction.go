@@ -120,6 +120,9 @@ func parseReadRange(text []byte, encoding form.Form) (keyrange.Range, error) {
 // a grant too.
 func needOf(r *kvclient.Request) need {
 	n := need{write: r.Writes(), keys: r.Keys()}
+	if len(r.Acks) > 0 {
+		n.keys = append(n.keys, reservedKey)
+	}
 	if r.Transaction != nil {
 		n.keys, n.scans = append(n.keys, r.Transaction.Keys...), r.Transaction.Ranges
 	}

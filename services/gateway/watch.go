@@ -32,6 +32,8 @@ type watcher struct {
 	live, past *feed
 	// at is the position up to which the watcher has its changes.
 	at uint64
+	// consumer is nil unless the watch has a name.
+	consumer *kvclient.Cursor
 }
 
 func (c *call) watch() error {
@@ -49,15 +51,19 @@ func (c *call) watch() error {
 	w.at = p.timestamp("from", p.values.Get("from"), p.has("from"))
 	if last := c.r.Header.Get("Last-Event-ID"); last == tooOldID {
 		p.fail(errcode.Errorf(errcode.TooOld, "this watch has missed changes: scan again, and begin a new watch from there"))
+	} else if p.has("cursor") {
+		n.write, n.keys = true, append(n.keys, reservedKey)
+		w.resumeConsumer(last)
 	} else if last != "" {
 		w.at = p.timestamp("Last-Event-ID", last, true)
 	}
+	old := p.flag("old")
 	if err := c.open(n); err != nil {
 		return err
 	}
-	if w.client.Raw() && (w.at != 0 || wait > 0) {
+	if w.client.Raw() && (w.at != 0 || wait > 0 || old) {
 		return errcode.Errorf(errcode.Unsupported,
-			"raw keys have no history, so their watches have neither from nor wait: use a stream, or /keys/KEY?wait")
+			"raw keys have no history, so their watches have neither from nor wait, nor old: use a stream, or /keys/KEY?wait")
 	}
 	defer func() {
 		c.gateway.feeds.leave(w.live)
@@ -79,7 +85,11 @@ func (w *watcher) join() (err error) {
 	if w.live, err = w.joinFeed(w.keys.CommonPrefix()); err != nil {
 		return err
 	}
-	s, err := w.client.Snapshot(w.limited(), kvclient.Level{At: w.at, SafePoint: w.state.oldest(w.keyspace)})
+	level := kvclient.Level{At: w.at}
+	if w.consumer == nil { // a consumer may be older than the safe point, and its feed checks how old
+		level.SafePoint = w.state.oldest(w.keyspace)
+	}
+	s, err := w.client.Snapshot(w.limited(), level)
 	w.at = s.TS
 	return err
 }
@@ -127,6 +137,9 @@ func (w *watcher) stream() error {
 func (w *watcher) poll(wait time.Duration) error {
 	changes, err := w.nextOfPoll(wait)
 	if err != nil && err != errStopping {
+		return err
+	}
+	if err := w.advanceConsumer(changes); err != nil {
 		return err
 	}
 	w.begin(http.StatusOK, jsonType)
@@ -267,8 +280,13 @@ func (c *call) sendEvent(id string, write func()) error {
 }
 
 func (w *watcher) send(changes []change, ts uint64, reset bool) error {
+	if err := w.advanceConsumer(changes); err != nil {
+		return err
+	}
 	id := ""
-	if !w.client.Raw() { // a watch of raw keys cannot resume
+	if w.consumer != nil {
+		id = w.consumer.String()
+	} else if !w.client.Raw() { // a watch of raw keys cannot resume
 		id = strconv.FormatUint(ts, 10)
 	}
 	return w.sendEvent(id, func() { w.writeEvent(changes, ts, reset) })
@@ -289,10 +307,14 @@ func (w *watcher) writeEvent(changes []change, ts uint64, reset bool) {
 			if format == changeFormat && c.text != nil {
 				_, _ = w.w.Write(c.text) // the flush reports it
 			} else {
-				format.write(w.w, &c.Row)
+				format.writeChange(w.w, c, w.live.name.old)
 			}
 			separator = ","
 		}
 	}
-	w.write(`],"timestamp":` + jsonTimestamp(ts) + "}")
+	w.write(`],"timestamp":` + jsonTimestamp(ts))
+	if w.consumer != nil {
+		w.write(`,"cursor":"` + w.consumer.String() + `"`)
+	}
+	w.write("}")
 }

@@ -140,8 +140,8 @@ func (c *call) post() error {
 	case err != nil:
 		return err
 	case c.route == "POST atomic": // it accepts all checks and operations
-	case r.Transaction != nil:
-		c.params.invalid("read and transaction are for /atomic")
+	case r.Transaction != nil || len(r.Acks) > 0:
+		c.params.invalid("acks, read and transaction are for /atomic")
 	case len(r.Checks) > 0 || r.Computes() || r.Has(kvclient.Get) && r.Writes() || len(r.Keys()) < len(r.Ops):
 		c.params.invalid("a batch has only gets, or only puts and deletes, and each key once; /atomic takes all others")
 	case r.Writes() && (level != (kvclient.Level{}) || c.beginsTransaction()):
@@ -165,7 +165,7 @@ func (c *call) post() error {
 	c.write(`{"results":`)
 	writeList(c.w, len(res.Rows), func(i int) {
 		kind := r.Ops[i].Kind
-		hasValue := kind != kvclient.Put && (!kind.Computes() || r.Transaction == nil)
+		hasValue := kind != kvclient.Put && (!kind.Computes() || r.Transaction == nil && len(r.Acks) == 0)
 		rowFormat{encoding: c.params.encoding, value: hasValue, version: true}.write(c.w, &res.Rows[i])
 	})
 	c.write(`,"timestamp":` + jsonTimestamp(res.Timestamp) + "}\n")

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"log/slog"
 	"math"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -55,6 +56,10 @@ func TestMonitoring(t *testing.T) {
 	c.run(t, "ctl", "keyspace", "limit", "shop", "--space", "1GiB")
 	c.run(t, "ctl", "kv", "put", "hello", "world", "--txn")
 	c.run(t, "ctl", "gc", "run", "--keep", "1h")
+	res, err := http.Post("http://"+c.gateway+"/v1/keyspaces/shop/txn/consumers/mailer", "", nil)
+	require.NoError(t, err)
+	require.NoError(t, res.Body.Close())
+	require.Equal(t, http.StatusOK, res.StatusCode)
 	work := []string{"bench", "txn", "--clients", "2", "--keys", "50", "--warmup", "0s", "--duration", "1s"}
 	c.run(t, work...)
 	first := c.scrape(t, jobs)
@@ -159,6 +164,7 @@ var causes = map[string]map[string]float64{
 	"ShoalOldVersionsStay": {`tikv_gcworker_autogc_safe_point`: 4e17},
 	"ShoalNobodyCollects":  {`shoal_gc_client_silence_seconds`: 1e5},
 	"ShoalFeedsBehind":     {`tikv_cdc_min_resolved_ts_lag`: 1e5},
+	"ShoalConsumerBehind":  {`shoal_consumer_lag_seconds`: 5e4},
 	"ShoalLeasesOverdue":   {`shoal_leases_overdue_seconds`: 61},
 	"ShoalBackupOld":       {`shoal_backups_overdue`: 1},
 	"ShoalLogBackupBehind": {`shoal_log_backup_lag_seconds`: 1e3},

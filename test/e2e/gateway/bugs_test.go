@@ -28,8 +28,8 @@ var bugs = []struct{ name, file, old, broken, test, symptom string }{
 		"TestTransactions/undetermined", "was rolled back",
 	},
 	{
-		"event-divides-timestamp", "services/gateway/feed.go",
-		"size >= eventBytes && rest[i].position != rest[i-1].position", "size >= eventBytes",
+		"event-divides-timestamp", "internal/watchprogress/sorter.go",
+		"size >= least && item.CommitTS != last", "size >= least && last == last",
 		"TestTransactions/whole-timestamps", "changes in the event",
 	},
 	{

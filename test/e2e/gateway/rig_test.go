@@ -326,6 +326,9 @@ func (d *openAPI) schema(res *http.Response, kind string) (*jsonschema.Schema, e
 	if strings.HasPrefix(route, "/keys/") {
 		route = "/keys/{key}"
 	}
+	if strings.HasPrefix(route, "/consumers/") {
+		route = "/consumers/{name}"
+	}
 	route = leaseInPath.ReplaceAllString(route, "/leases/{id}")
 	path := []string{"paths", route, strings.ToLower(res.Request.Method), "responses", status}
 	if res.Request.Method == "OPTIONS" && res.StatusCode == 204 {

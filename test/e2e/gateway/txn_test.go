@@ -42,6 +42,7 @@ func TestTransactions(t *testing.T) {
 		{"snapshots", testSnapshots},
 		{"watch", testWatch},
 		{"whole-timestamps", testWholeTimestamps},
+		{"consumers", testConsumers},
 		{"poll-race", testPollRace},
 		{"limits", testLimits},
 		{"header-limits", testHeaderLimits},

@@ -1,0 +1,66 @@
+//go:build e2e
+
+package gateway
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/client/kvclient"
+)
+
+// The requests of a consumer go to either gateway.
+func testConsumers(t *testing.T, p pair) {
+	take := func(headers ...string) answer {
+		return p.a.is(p.a.do("POST", "/consumers/mailer", "", headers...), 200)
+	}
+	poll := func(cursor, wait string) answer {
+		return p.b.get("/watch?prefix=mails/&old&wait=" + wait + "&cursor=" + cursor)
+	}
+	ack := func(e answer) answer {
+		return p.a.do("POST", "/atomic", fmt.Sprintf(`{"acks":[%q],"ops":[{"op":"add","key":"mailed","by":"1"}]}`, *e.Cursor))
+	}
+	// due makes the next event report the position, as it does after 30 seconds.
+	due := func(e answer) string {
+		at, err := kvclient.ParseCursor(*e.Cursor)
+		require.NoError(t, err)
+		at.Reported = 1
+		return at.String()
+	}
+	p.a.put("mails/1", "old")
+	first := take("Idempotency-Key", "one")
+	take("Idempotency-Key", "one") // a late copy fences nobody
+	p.a.put("mails/1", "new")
+	event := p.b.is(poll(*first.Cursor, "1m"), 200)
+	require.Contains(t, event.body, `"old":"old","timestamp":"`+*event.Changes[0].Version+`"`)
+
+	p.b.is(poll(due(event), "10ms"), 200)
+	second := take()
+	require.Equal(t, *first.Timestamp, *second.Timestamp, "the position does not pass a change that waits")
+	p.a.is(ack(event), http.StatusConflict, "fenced")
+	p.b.is(poll(*first.Cursor, "1m"), http.StatusConflict, "fenced")
+
+	stream := p.b.watch("prefix=mails/&cursor=" + *second.Cursor)
+	event = stream.until(hasChanges)
+	stream.close()
+	p.a.is(ack(event), 200)
+	p.a.is(ack(event), http.StatusConflict, "acknowledged")
+	require.Equal(t, "1", p.a.get("/keys/mailed").body)
+
+	idle := event
+	for *idle.Timestamp == *event.Timestamp {
+		idle = p.b.is(poll(due(idle), "100ms"), 200)
+	}
+	require.Equal(t, *idle.Timestamp, *take().Timestamp, "an idle consumer advances by itself")
+	require.Contains(t, p.Run("ctl", "consumer", "list", "-o", "json"), `"position": `+*idle.Timestamp)
+
+	for _, path := range []string{"/consumers/a/b", "/consumers/", "/consumers/a?hold=1s", "/consumers/a?hold=200h"} {
+		p.a.is(p.a.do("POST", path, ""), 400, "invalid")
+	}
+	p.b.is(poll("nonsense", "1s"), 400, "invalid")
+	p.a.is(p.a.do("DELETE", "/consumers/mailer", ""), 204)
+	require.Contains(t, p.Run("ctl", "consumer", "list"), "0 consumers")
+}
