@@ -12,7 +12,7 @@ import { Snapshot, type PutOptions, type Transaction } from "./transaction.js";
 import { Updates, type Attempt } from "./update.js";
 import * as values from "./values.js";
 import type { Data, RangeOptions } from "./values.js";
-import { watch, type Batch, type WatchOptions } from "./watch.js";
+import { consumerPath, watch, type Batch, type WatchOptions } from "./watch.js";
 
 // A few concurrent additions keep a key busy despite the network's delay.
 const ADDITIONS_PER_KEY = 8;
@@ -215,10 +215,30 @@ export class DB implements AsyncDisposable {
    *
    * Without `after`, the first batch is empty and names the present. While nothing changes, an empty batch arrives
    * every five seconds. TooOldError means that changes are missing: scan again, and watch from there.
+   *
+   * With a name, the watch continues at the position that was acknowledged last, and fences the former watch of that
+   * name. Its first batch is empty, and no later one.
    */
   watch(options: WatchOptions = {}): AsyncGenerator<Batch, void> {
-    const run = this.#begin({ signal: checkOptions(options, RANGE, ["key", "after", "signal"]).signal });
+    const { signal } = checkOptions(options, RANGE, ["key", "after", "old", "name", "holdMs", "signal"]);
+    const run = this.#begin({ signal });
     return inSteps(run, watch(run.reader, options));
+  }
+
+  /** Transaction.ack in a transaction of its own. */
+  ack(batch: Batch, options?: CallOptions): Promise<void> {
+    return this.update((tx) => tx.ack(batch), options);
+  }
+
+  /** Deletes the position of a consumer, which may be absent, and lets gc delete its changes. */
+  async deleteConsumer(name: string, options: CallOptions = {}): Promise<void> {
+    const parse = (body: unknown) => expect(body === undefined);
+    const request: Request<void> = { method: "DELETE", path: consumerPath(name), parse };
+    try {
+      await this.#gateways.call(request, this.#gateways.scope.with(checkOptions(options, CALL)));
+    } catch (error) {
+      throw request.inDoubt ? undetermined("the consumer may be deleted now or later", error) : error;
+    }
   }
 
   /** Makes a lease. ttlMs is whole seconds, by default 30. The lease survives an outage of two thirds of it. */

@@ -50,3 +50,9 @@ export class LockedError extends ShoalError {}
 
 /** The holder of a lock no longer holds it. */
 export class LockLostError extends ShoalError {}
+
+/** Another watch has taken the name of a consumer, or the consumer was deleted. */
+export class FencedError extends ShoalError {}
+
+/** A batch has been acknowledged before, such as by an update that has thrown UndeterminedError. */
+export class AcknowledgedError extends ShoalError {}

@@ -95,6 +95,8 @@ export const BY_CODE: Record<string, typeof errors.ShoalError> = {
   denied: errors.DeniedError,
   unsupported: errors.UnsupportedError,
   not_found: errors.LeaseEndedError, // this package reads keys in batches, where an absent key is no error
+  fenced: errors.FencedError,
+  acknowledged: errors.AcknowledgedError,
 };
 const BY_PROXY_STATUS: Record<number, typeof errors.ShoalError> = {
   401: errors.DeniedError,

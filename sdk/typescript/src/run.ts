@@ -49,6 +49,8 @@ export class Run {
   readonly #keys = new Set<Key>();
   /** The least of the leases with which the run has put keys. */
   lease: string | undefined;
+  /** The cursors of the batches that the run acknowledges. */
+  readonly acks: string[] = [];
   readonly commitHooks: ((timestamp: bigint) => unknown)[] = [];
   #failure: { error: unknown } | undefined;
   #closed = false;
@@ -123,14 +125,15 @@ export class Run {
 
   /** Returns the timestamp of the commit, or of the snapshot if there is nothing to write. */
   async commit(): Promise<bigint> {
-    if (this.writes.size === 0) return this.reader.timestamp();
+    if (this.writes.size + this.acks.length === 0) return this.reader.timestamp();
     await this.#resolveMixedOperations();
     this.#checkLimits();
     await this.reader.timestamp();
     this.check();
     const { gateways, scope, transaction } = this.reader;
     const read = { keys: [...this.#keys].map(values.encodeKey), ranges: this.ranges.map(values.encodeRange) };
-    const fields = { transaction, retry: this.attempt > 1, read, ops: [...this.writes].map(encodeWrite) };
+    const acks = this.acks.length > 0 ? this.acks : undefined;
+    const fields = { transaction, retry: this.attempt > 1, read, acks, ops: [...this.writes].map(encodeWrite) };
     return gateways.commit(fields, scope);
   }
 

@@ -8,6 +8,7 @@ import { combine, type Run } from "./run.js";
 import { deleteRange, inSteps, scan, type Entry, type Row, type ScanOptions } from "./scan.js";
 import * as values from "./values.js";
 import type { Data, Operation, RangeOptions } from "./values.js";
+import type { Batch } from "./watch.js";
 
 /** Without either option a key is permanent, also if it had one before. */
 export interface PutOptions {
@@ -142,6 +143,18 @@ export class Transaction extends Snapshot {
   /** Lets the transaction commit only while a lock is held. Otherwise it throws LockLostError. */
   fence(lock: Lock): Promise<void> {
     return this.run.asyncStep(() => lock.check(this.run));
+  }
+
+  /**
+   * Acknowledges a consumer's batch, and those before it, so that this transaction commits once for it. The commit
+   * throws FencedError if another watch has the name, and AcknowledgedError for a repetition.
+   */
+  ack(batch: Batch): void {
+    this.run.step(() => {
+      refuseOptions(arguments[1]);
+      if (!batch?.cursor) throw new InvalidError("only a batch of a watch with a name can be acknowledged");
+      this.run.acks.push(batch.cursor);
+    });
   }
 
   /**

@@ -50,7 +50,9 @@ export class Updates {
           // The queue only avoids conflicts, so the run also commits if the wait times out.
           if (run.lease) leave ??= await this.#leaseWriters.enter(retries, run.lease);
           committing = true;
-          if (run.writes.size + run.commitHooks.length > 0) notify(run.commitHooks, await run.commit());
+          if (run.writes.size + run.acks.length + run.commitHooks.length > 0) {
+            notify(run.commitHooks, await run.commit());
+          }
           notify(this.attemptHooks, { number, durationMs: performance.now() - began, error: undefined });
           return result;
         } catch (error) {

@@ -143,7 +143,7 @@ void test("a watch begins now, and ends with its signal", async () => {
   assert.equal(changes.length, 0);
   await db.delete("watched/old");
   while (changes.length === 0) changes = (await batches.next()).value!.changes;
-  assert.deepEqual(changes, [{ key: Buffer.from("watched/old"), value: undefined }]);
+  assert.deepEqual(changes, [{ key: Buffer.from("watched/old"), value: undefined, timestamp: changes[0]!.timestamp }]);
   const waiting = batches.next();
   controller.abort(new RangeError());
   await assert.rejects(waiting, RangeError);
@@ -299,7 +299,7 @@ void test("a range is deleted in steps, beside a watch of one key", async () => 
   assert.deepEqual(await db.getMany(["steps/0", "steps/999"]), [Buffer.alloc(0), undefined]);
   let changes: shoal.Change[] = [];
   while (changes.length === 0) changes = (await batches.next()).value!.changes;
-  assert.deepEqual(changes, [{ key: Buffer.from("steps/1"), value: undefined }]);
+  assert.deepEqual(changes, [{ key: Buffer.from("steps/1"), value: undefined, timestamp: changes[0]!.timestamp }]);
 });
 
 void test("a moment has a timestamp", () => assert.equal(shoal.timestampAt(new Date(1001)), 1001n << 18n));

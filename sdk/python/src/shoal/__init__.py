@@ -10,9 +10,11 @@ from . import aio
 from . import tuple as tuple  # in __all__, it would hide the built-in type after `from shoal import *`
 from ._blocking import DB, Lease, Lock, Snapshot, Transaction, Watch, connect
 from ._errors import (
+    AcknowledgedError,
     ConflictError,
     DeniedError,
     Error,
+    FencedError,
     FullError,
     InvalidError,
     LeaseEndedError,
@@ -30,6 +32,7 @@ from ._values import Attempt, Batch, Change, Entry, Row, time_of, timestamp_at
 
 __all__ = [
     "DB",
+    "AcknowledgedError",
     "Attempt",
     "Batch",
     "Change",
@@ -37,6 +40,7 @@ __all__ = [
     "DeniedError",
     "Entry",
     "Error",
+    "FencedError",
     "FullError",
     "InvalidError",
     "Lease",

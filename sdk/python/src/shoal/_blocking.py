@@ -232,14 +232,30 @@ class DB:
         end: Data = b"",
         key: Data | None = None,
         after: int | None = None,
+        old: bool = False,
+        name: str | None = None,
+        hold: int | None = None,
     ) -> Watch:
         """Yields each change of a range or of one key once, and continues through failures until it is closed.
 
         Without after, the first batch is empty and names the present. While nothing changes, an empty batch arrives
         every five seconds. TooOldError means that changes are missing: scan again, and watch from there.
+        With old, each change has its former value.
+
+        With a name, the watch is a consumer: it continues at the position that was acknowledged last, and fences the
+        former watch of that name. Only a new consumer uses after. The first batch is empty, and no later one. hold is
+        how many seconds the consumer may fall behind: by default a day, and from ten minutes to seven days.
         """
-        watcher = Watcher(self._core.gateways, prefix, start, end, key, after)
+        watcher = Watcher(self._core.gateways, (prefix, start, end, key), after, old, name, hold)
         return Watch(watcher.next_batch, watcher.close)
+
+    def ack(self, batch: Batch, *, timeout: float | None = None) -> None:
+        """Transaction.ack in a transaction of its own."""
+        self.update(lambda tx: tx.ack(batch), timeout=timeout)
+
+    def delete_consumer(self, name: str, *, timeout: float | None = None) -> None:
+        """Deletes the position of a consumer, which may be absent, and lets gc delete its changes."""
+        finish(self._core.delete_consumer(name, timeout))
 
     def lease(self, ttl: int = _lease.DEFAULT_TTL, *, timeout: float | None = None) -> Lease:
         """Makes a lease, which a thread renews. ttl is seconds. The lease survives an outage of two thirds of it."""

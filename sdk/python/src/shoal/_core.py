@@ -18,6 +18,7 @@ from ._scan import Scan
 from ._scope import Backoff, Scope, Signal
 from ._transaction import Run
 from ._values import Attempt, Data
+from ._watch import consumer_path
 
 # One transaction of DB.delete_range deletes this many keys, or keys with this many bytes.
 STEP_KEYS, STEP_BYTES = 1000, 512 << 10
@@ -74,7 +75,7 @@ class Core:
                         # The queue only avoids conflicts, so the run also commits if the wait times out.
                         await place.wait(retries)
                     committing = True
-                    if run.writes or run.commit_hooks:
+                    if run.writes or run.acks or run.commit_hooks:
                         notify(run.commit_hooks, await run.commit())
                 except BaseException as error:
                     run.close()
@@ -132,6 +133,15 @@ class Core:
                 raise errors.UndeterminedError(text) from error
             raise
         return deleted
+
+    async def delete_consumer(self, name: str, timeout: float | None) -> None:
+        request = Request("DELETE", consumer_path(name), lambda body, _: expect(body is None))
+        try:
+            await self.gateways.call(request, self.gateways.scope.within(timeout))
+        except errors.Error as error:
+            if request.in_doubt:
+                raise errors.UndeterminedError(f"the consumer may be deleted now or later: {error}") from error
+            raise
 
     async def add_with_ttl(self, name: Data, n: int, ttl: int, timeout: float | None) -> int:
         key = values.to_key(name)

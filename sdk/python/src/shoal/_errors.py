@@ -64,6 +64,14 @@ class LockLostError(Error):
     """The holder of a lock no longer holds it."""
 
 
+class FencedError(Error):
+    """Another watch has taken the name of a consumer, or the consumer was deleted."""
+
+
+class AcknowledgedError(Error):
+    """A batch has been acknowledged before, such as by an update that has raised UndeterminedError."""
+
+
 # The codes of the gateway's OpenAPI document.
 BY_CODE: dict[str, type[Error]] = {
     "invalid": InvalidError,
@@ -84,6 +92,8 @@ BY_CODE: dict[str, type[Error]] = {
     "denied": DeniedError,
     "unsupported": UnsupportedError,
     "not_found": LeaseEndedError,  # this package reads keys in batches, where an absent key is no error
+    "fenced": FencedError,
+    "acknowledged": AcknowledgedError,
 }
 
 TEMPORARY = (ConflictError, UnavailableError, ThrottledError)

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from . import _values as values
 from ._errors import Error, InvalidError, TooLargeError
 from ._reader import Reader, Stored
-from ._values import Data, Entry, Range, encode
+from ._values import Batch, Data, Entry, Range, encode
 
 # A transaction that writes may have MAX_ITEMS writes with MAX_BYTES, and as many keys and ranges that it has read.
 MAX_ITEMS, MAX_BYTES = 100_000, 8 << 20
@@ -61,6 +61,7 @@ class Run:
         self.ranges: list[Range] = []
         self._keys: set[bytes] = set()
         self.leases: set[str] = set()
+        self.acks: list[str] = []
         self.commit_hooks: list[Callable[[int], object]] = []
         self._error: Error | None = None
         self._closed, self.open_steps = False, 0
@@ -162,13 +163,19 @@ class Run:
         if len(self.writes) > MAX_ITEMS:
             raise TooLargeError(f"a transaction may write {LIMITS}: divide it")
 
+    def ack(self, batch: Batch) -> None:
+        with self:
+            if not isinstance(batch, Batch) or not batch.cursor:
+                raise InvalidError("only a batch of a watch with a name can be acknowledged")
+            self.acks.append(batch.cursor)
+
     def on_commit(self, hook: Callable[[int], object]) -> None:
         with self:
             self.commit_hooks.append(plain_hook(hook))
 
     async def commit(self) -> int:
         """Returns the timestamp of the commit, or of the snapshot if there is nothing to write."""
-        if not self.writes:
+        if not self.writes and not self.acks:
             return await self.reader.timestamp()
         await self._resolve_mixed_operations()
         self._check_limits()
@@ -177,7 +184,8 @@ class Run:
         read = {"keys": [encode(key) for key in self._keys], "ranges": [r.fields() for r in self.ranges]}
         ops = [write.op(key) for key, write in self.writes.items()]
         fields = {"transaction": self.reader.transaction, "retry": self.attempt > 1, "read": read, "ops": ops}
-        return await self.reader.gateways.commit(fields, self.reader.scope)
+        acks = {"acks": self.acks} if self.acks else {}
+        return await self.reader.gateways.commit({**fields, **acks}, self.reader.scope)
 
     async def _resolve_mixed_operations(self) -> None:
         """A commit has one operation for each key, so an add and a max of one key become a read, and the max or

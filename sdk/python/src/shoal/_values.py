@@ -33,18 +33,32 @@ class Entry(NamedTuple):
     """The timestamp of the commit that has written the value, or None for the transaction's own write."""
 
 
-class Change(NamedTuple):
+class _Change(NamedTuple):
     key: bytes
     value: bytes | None
     """None if the key was deleted."""
 
 
-class Batch(NamedTuple):
-    """The changes of whole transactions, in the order of their commits."""
+class Change(_Change):
+    """It unpacks as its key and its value."""
 
+    timestamp: int = 0
+    """The moment of the commit. Concurrent transactions may have the same one."""
+    old: bytes | None = None
+    """The value before the change, in a watch with old=True. None if the key was absent."""
+
+
+class _Batch(NamedTuple):
     changes: list[Change]
     timestamp: int
     """A watch that begins after this moment misses no change, and repeats none."""
+
+
+class Batch(_Batch):
+    """The changes of whole transactions, in the order of their commits."""
+
+    cursor: str | None = None
+    """What Transaction.ack sends for a batch of a consumer."""
 
 
 class Attempt(NamedTuple):

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from ._transaction import Run
-from ._values import Data
+from ._values import Batch, Data
 
 
 class AnyLease(Protocol):
@@ -48,3 +48,10 @@ class _Writes:
         Without writes, the timestamp is that of the snapshot. An exception of the hook is only logged.
         """
         self._run.on_commit(hook)
+
+    def ack(self, batch: Batch) -> None:
+        """Acknowledges a consumer's batch, and those before it, so that this transaction commits once for it.
+
+        The commit raises FencedError if another watch has the name, and AcknowledgedError for a repetition.
+        """
+        self._run.ack(batch)

@@ -211,9 +211,21 @@ class DB:
         end: Data = b"",
         key: Data | None = None,
         after: int | None = None,
+        old: bool = False,
+        name: str | None = None,
+        hold: int | None = None,
     ) -> AsyncGenerator[Batch]:
-        watcher = Watcher(self._core.gateways, prefix, start, end, key, after)
+        watcher = Watcher(self._core.gateways, (prefix, start, end, key), after, old, name, hold)
         return AsyncItems(watcher.next_batch, watcher.close)
+
+    async def ack(self, batch: Batch, *, timeout: float | None = None) -> None:
+        async def ack(tx: Transaction) -> None:
+            tx.ack(batch)
+
+        await self.update(ack, timeout=timeout)
+
+    async def delete_consumer(self, name: str, *, timeout: float | None = None) -> None:
+        await self._core.delete_consumer(name, timeout)
 
     async def lease(self, ttl: int = _lease.DEFAULT_TTL, *, timeout: float | None = None) -> Lease:
         return Lease(await _lease.grant(self._core.gateways, ttl, timeout))
