@@ -186,6 +186,7 @@ func Draw(seed uint64, without ...string) Plan {
 		g.addOvertakers(&p, duration)
 	}
 	p.Cluster.Cores = pick(g, 2, 8, 32) // 1, 4 and 16 raft workers
+	p.Cluster.Consumer = g.chance(.5) && len(g.enabled("previous", "limits", "rate", "large", "huge", "bank")) == 0
 	return p
 }
 

@@ -40,6 +40,8 @@ var drawnAs = map[string]string{
 	"Tx.Snapshot": `"peek"`, "Tx.Max": `"op":"max"`, "Tx.Min": `"op":"min"`, "DB.AddWithTTL": `"op":"add","steps"`,
 	"Tx.Attempt": `"op":"update"`, "Tx.OnCommit": `"op":"update"`, "DB.OnAttempt": `"op":"update"`,
 	"DB.Now": `"op":"watch"`, "TimestampAt": `"op":"watch"`,
+	"Named": `"consumer":true`, "HoldFor": `"consumer":true`, "OldValues": `"consumer":true`, "Tx.Ack": `"consumer":true`,
+	"DB.Ack": `"consumer":true`, "DB.DeleteConsumer": `"consumer":true`,
 }
 
 // A new call or option of package shoal needs a Call or a Step, a line in client_go.go, and one in drawnAs.
@@ -55,12 +57,13 @@ func TestEachCallOfPackageShoalIsDrawn(t *testing.T) {
 		}
 	}
 	used := map[string]bool{}
-	ast.Inspect(parse(t, "client_go.go"), func(n ast.Node) bool {
-		if s, ok := n.(*ast.SelectorExpr); ok {
-			used[s.Sel.Name] = true
+	for _, file := range []string{"client_go.go", "consumer.go"} {
+		for n := range ast.Preorder(parse(t, file)) {
+			if s, ok := n.(*ast.SelectorExpr); ok {
+				used[s.Sel.Name] = true
+			}
 		}
-		return true
-	})
+	}
 	calls := exportedCalls(t)
 	require.Len(t, calls, len(drawnAs), "drawnAs must name exactly %v", calls)
 	for _, name := range calls {

@@ -40,7 +40,7 @@ func (r *run) prepare() bool {
 		}
 		return err
 	}) && step("reach its gateway", r.reachGateway) && step("record commits", r.startFeed) &&
-		step("start the neighbours", r.startNeighbours)
+		step("start its consumer", r.startConsumer) && step("start the neighbours", r.startNeighbours)
 }
 
 func (r *run) disconnect() {

@@ -48,6 +48,8 @@ type Shape struct {
 	LateScheduler Micros `json:"late_scheduler,omitempty"`
 	LateStores    Micros `json:"late_stores,omitempty"`
 	LateDisks     Micros `json:"late_disks,omitempty"`
+	// Consumer adds a named watch of all keys of the programs.
+	Consumer bool `json:"consumer,omitempty"`
 	// Proxy puts nginx between the gateway and the clients in sdk/.
 	Proxy bool `json:"proxy,omitempty"`
 }

@@ -56,6 +56,7 @@ type run struct {
 	keyspace []byte // the prefix of the programs' keys
 	feed     recorder
 	raw      *rawNeighbour // nil without neighbours
+	consumer *consumer     // nil unless the plan has one
 	// helpers are the goroutines that end with ctx.
 	helpers sync.WaitGroup
 
@@ -247,7 +248,7 @@ func (r *run) perform() {
 	close(release)
 	r.expect(failure("hang", "the programs do not close their connections"))
 	connected.Wait()
-	_ = ok && r.checkExpiry() && r.checkKeys() && r.awaitFeed() && r.checkRemains()
+	_ = ok && r.checkExpiry() && r.checkKeys() && r.awaitFeed() && r.checkConsumer() && r.checkRemains()
 }
 
 func (r *run) interpret(name string, p Program, finished func()) {
