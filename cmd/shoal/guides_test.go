@@ -140,7 +140,7 @@ func (term *terminal) run(t *testing.T, command string, step transcriptStep) (st
 		return printed(), err
 	}
 	complete := func() bool { return step.matches(printed(), map[string]string{}) }
-	assert.Eventually(t, complete, time.Minute, 20*time.Millisecond)
+	assert.Eventually(t, complete, 4*time.Minute, 20*time.Millisecond) // `go run` compiles first
 	cancel()
 	_ = cmd.Wait() // it reports the signal
 	return printed(), nil

@@ -80,7 +80,7 @@ func together(n int, f func(i int)) {
 func TestRecipes(t *testing.T) {
 	c := shoaltest.Start(t, shoaltest.Stores(1))
 	for name, test := range map[string]func(program){
-		"index": testIndex, "set": testSet, "queue": testQueue, "rate": testRate, "log and pages": testLogAndPages,
+		"index": testIndex, "set": testSet, "queue": testQueue, "rate": testRate, "pages": testPages,
 		"large": testLarge,
 	} {
 		t.Run(name, func(t *testing.T) { test(open(t, c)) })
@@ -180,12 +180,13 @@ func testRate(p program) {
 	require.Equal(p, []int32{5, 5}, []int32{allowed[0].Load(), allowed[1].Load()})
 }
 
-func testLogAndPages(p program) {
-	together(12, func(int) { p.update(func(tx *shoal.Tx) error { return Append(tx, "ann", nil) }) })
+func testPages(p program) {
+	together(12, func(i int) { p.update(func(tx *shoal.Tx) error { return tx.Put(tuple.Pack("log", "ann", i+1), nil) }) })
+	later := shoal.Range{Start: tuple.Pack("log", "ann", 7), End: tuple.Range("log", "ann").End}
 	var pages [][]any
 	for cursor := tuple.Pack("forged"); cursor != nil; {
 		require.NoError(p, p.db.View(p.Context(), func(tx *shoal.Tx) error {
-			rows, next, err := Page(tx, EventsAfter("ann", 6), cursor, 3)
+			rows, next, err := Page(tx, later, cursor, 3)
 			var positions []any
 			for _, row := range rows {
 				parts, _ := tuple.Unpack(row.Key)

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/shoal-kv/shoal"
@@ -144,25 +143,6 @@ func RunOneJob(ctx context.Context, db *shoal.DB, timeout time.Duration, work fu
 func Allow(ctx context.Context, db *shoal.DB, user string, limit int64, window time.Duration) (bool, error) {
 	count, err := db.AddWithTTL(ctx, tuple.Pack("rate", user), 1, window)
 	return err == nil && count <= limit, err
-}
-
-func Append(tx *shoal.Tx, log string, event []byte) error {
-	if err := tx.Add(tuple.Pack("log-length", log), 1); err != nil {
-		return err
-	}
-	length, err := tx.Get(tuple.Pack("log-length", log))
-	if err != nil {
-		return err
-	}
-	position, err := strconv.ParseInt(string(length), 10, 64)
-	if err != nil {
-		return err
-	}
-	return tx.Put(tuple.Pack("log", log, position), event)
-}
-
-func EventsAfter(log string, position int64) shoal.Range {
-	return shoal.Range{Start: tuple.Pack("log", log, position+1), End: tuple.Range("log", log).End}
 }
 
 // Page returns up to n rows from a cursor on. The cursor is nil before the first page, and after the last.
