@@ -39,6 +39,7 @@ func (tx *Tx) Ack(b Batch) error {
 	case b.cursor.Name == "":
 		return tx.fail(errorf(ErrInvalid, "only a batch of a watch with the option Named can be acknowledged"))
 	}
+	tx.OnCommit(func(Timestamp) { tx.db.kv.Acked(tx.ctx, b.cursor) })
 	return tx.db.public(tx.ctx, tx.db.kv.Ack(tx.ctx, tx.txn, b.cursor))
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"iter"
+	"slices"
 	"testing"
 	"time"
 
@@ -52,7 +53,8 @@ func TestConsumers(t *testing.T) {
 	t.Run("group", func(t *testing.T) {
 		for name, test := range map[string]func(*testing.T, *shoal.DB){
 			"successor": testASuccessor, "old values": testOldValues, "mistakes": testMistakesOfAConsumer,
-			"backlog": func(t *testing.T, _ *shoal.DB) { testALargeBacklog(t, open(t, c)) },
+			"short run": func(t *testing.T, db *shoal.DB) { testAShortRun(t, c, db) },
+			"backlog":   func(t *testing.T, _ *shoal.DB) { testALargeBacklog(t, open(t, c)) },
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
@@ -156,6 +158,27 @@ func testALargeBacklog(t *testing.T, db *shoal.DB) {
 		}
 		require.NoError(t, db.Ack(t.Context(), b))
 	}
+}
+
+// A program that ends right after it has caught up gets its whole hold from the new position.
+func testAShortRun(t *testing.T, c *shoaltest.Cluster, db *shoal.DB) {
+	require.NoError(t, db.Put(t.Context(), []byte("cron/1"), nil))
+	past := shoal.TimestampAt(time.Now().Add(-5 * time.Minute))
+	for b, err := range db.Watch(t.Context(), shoal.Prefix("cron"), past) {
+		require.NoError(t, err)
+		if len(b.Changes) > 0 { // the change is resolved, so the consumer is not idle before it
+			break
+		}
+	}
+	b := consume(t, db, "cron", past).next()
+	require.NoError(t, db.Ack(t.Context(), b))
+	pd, err := pdapi.New(c.PD())
+	require.NoError(t, err)
+	all, err := pd.Consumers(t.Context(), "")
+	require.NoError(t, err)
+	own := all[slices.IndexFunc(all, func(c api.Consumer) bool { return c.Name == "cron" })]
+	require.WithinDuration(t, b.Timestamp.Time(), shoal.Timestamp(own.Position).Time(), time.Minute)
+	require.NoError(t, db.DeleteConsumer(t.Context(), "cron"))
 }
 
 func testAPauseBeyondGC(t *testing.T, c *shoaltest.Cluster, db *shoal.DB) {

@@ -27,7 +27,11 @@ func (c *Client) Apply(ctx context.Context, r *Request) (Result, error) {
 		return Result{}, err
 	}
 	if r.Transaction != nil {
-		return c.applyTransaction(ctx, r)
+		res, err := c.applyTransaction(ctx, r)
+		for i := 0; err == nil && i < len(r.Acks); i++ {
+			c.Acked(ctx, r.Acks[i])
+		}
+		return res, err
 	}
 	if c.isBlind(ctx, r) {
 		res, err := c.applyBlind(ctx, r)

@@ -132,13 +132,14 @@ func (c *Client) TakeConsumer(ctx context.Context, q Consumer) (Cursor, error) {
 // While all changes are acknowledged, Advance moves the position by itself. Otherwise the hold of a consumer
 // whose keys rarely change would end although nothing waits for it.
 func (c *Client) Advance(ctx context.Context, at Cursor, first, last, ts uint64) (Cursor, error) {
-	at.Timestamp, at.First, at.Newest = ts, first, max(at.Newest, last)
+	at.Timestamp, at.First, at.Newest, at.Far = ts, first, max(at.Newest, last), false
 	due := between(at.Reported, ts) >= reportEvery
 	if first == 0 && !due {
 		return at, nil
 	}
 	txn := c.keys.Begin()
 	row, err := readOwn(ctx, txn, at)
+	at.Far = between(row.Position, ts) >= reportEvery
 	if err != nil || !due {
 		return at, overtaken(err)
 	}
@@ -174,6 +175,23 @@ func (c *Client) Ack(ctx context.Context, txn *keyclient.Txn, at Cursor) error {
 	}
 	return txn.Fail(err)
 }
+
+// Acked follows the commit of an Ack. Consider a job that runs for some seconds every 20 hours: without this
+// report, the scheduler would know only the position at the job's start, and end its hold four hours later.
+// After a failure, the next report of the consumer replaces this one.
+func (c *Client) Acked(ctx context.Context, at Cursor) {
+	if !at.Far {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, ackedTimeout)
+	defer cancel()
+	if row, err := readOwn(ctx, c.keys.Begin(), at); err == nil {
+		_ = c.report(ctx, at.Name, row)
+	}
+}
+
+// ackedTimeout limits how long a scheduler that hangs delays the answer to a commit.
+const ackedTimeout = 3 * time.Second
 
 // DeleteConsumer deletes a consumer, ends its watch and its hold, and reports whether it has existed.
 func (c *Client) DeleteConsumer(ctx context.Context, name string) (existed bool, err error) {

@@ -22,6 +22,8 @@ type Cursor struct {
 	Newest uint64 `json:"newest,omitempty"`
 	// Reported is the Timestamp of the batch at which the consumer has last reported to the scheduler.
 	Reported uint64 `json:"reported"`
+	// Far is set if the batch's acknowledgement moves the position so far that it needs a report of its own.
+	Far bool `json:"far,omitempty"`
 }
 
 // String returns a text that needs no escapes in a URL or in JSON.

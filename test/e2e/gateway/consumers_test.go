@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"net/http"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 // The requests of a consumer go to either gateway.
@@ -56,6 +58,15 @@ func testConsumers(t *testing.T, p pair) {
 	}
 	require.Equal(t, *idle.Timestamp, *take().Timestamp, "an idle consumer advances by itself")
 	require.Contains(t, p.Run("ctl", "consumer", "list", "-o", "json"), `"position": `+*idle.Timestamp)
+
+	p.a.put("crons/1", "")
+	past := fmt.Sprint(kvclient.TimestampOf(*idle.Timestamp) - timestamp.Span(5*time.Minute))
+	p.a.is(p.a.get("/watch?prefix=crons/&wait=1m&from="+past), 200) // the change is resolved
+	cron := p.a.is(p.a.do("POST", "/consumers/cron?from="+past, ""), 200)
+	cron = p.a.is(p.a.get("/watch?prefix=crons/&wait=1m&cursor="+*cron.Cursor), 200)
+	p.a.is(ack(cron), 200)
+	require.NotContains(t, p.Run("ctl", "consumer", "list", "-o", "json"), past, "a far acknowledgement is reported")
+	require.Equal(t, "OK\n", p.Run("ctl", "consumer", "delete", "cron"))
 
 	for _, path := range []string{"/consumers/a/b", "/consumers/", "/consumers/a?hold=1s", "/consumers/a?hold=200h"} {
 		p.a.is(p.a.do("POST", path, ""), 400, "invalid")
