@@ -44,6 +44,7 @@ type Loader struct {
 	origin     api.Origin
 	fence      api.Fence
 	leases     leaseMarks
+	consumers  consumers
 	now        time.Time
 	// Outdated has regions that other regions have replaced (regions are saved later than their heartbeats), and
 	// settings that are no longer valid.
@@ -62,6 +63,7 @@ func NewLoader(cfg Config, now time.Time) *Loader {
 		cfg: cfg, picture: cluster.New(), safe: newSafePoints(), settings: newSettings(cfg.Schedule),
 		data: registration.RawData,
 		now:  now, spaces: newKeyspaces(), backups: make(backups),
+		consumers: consumers{byKey: make(map[string]consumer)},
 	}
 }
 
@@ -100,6 +102,8 @@ func (l *Loader) Take(key string, value []byte) (err error) {
 		err = json.Unmarshal(value, &l.tokens)
 	case key == leasesKey:
 		err = json.Unmarshal(value, &l.leases)
+	case key == heldKey, strings.HasPrefix(key, consumerPrefix):
+		err = l.consumers.load(key, value)
 	case key == AccessKey:
 		err = json.Unmarshal(value, &l.access)
 	case key == skippedKey:
@@ -175,6 +179,7 @@ func (l *Loader) Term(at Now) (*Term, *Save) {
 	}
 	t.tokens, t.origin, t.fence = l.tokens, l.origin, fence{Fence: l.fence, heard: at.Now}
 	t.leases = newLeases(l.leases, ts.Latest(at))
+	t.consumers = l.consumers
 	t.safe.calendar = calendar{at.Wall, at.Now}
 	t.collector = l.collector.client(t.safe.txn)
 	t.lifeTime = l.lifeTime

@@ -125,6 +125,8 @@ type Term struct {
 	fence fence
 	// leases has the marks of the keyspaces with leases: see leases.go.
 	leases leases
+	// consumers are the named watches: see consumers.go.
+	consumers consumers
 	// access are the grants: see access.go.
 	access access.Table
 	// tokens are those of the HTTP gateways: see tokens.go.

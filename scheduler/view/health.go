@@ -93,6 +93,7 @@ func Examine(l Leader, members []api.MemberHealth, refusals ...access.Refusal) a
 	e.restores(v)
 	e.fence(v)
 	e.leases(v)
+	e.consumers(v)
 	e.keyspaces(v)
 	e.lockedOut(v, refusals)
 	e.settings(v)
