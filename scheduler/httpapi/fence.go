@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"context"
 	"net/http"
 
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -12,17 +11,12 @@ import (
 func (a *API) fenceRoutes() []route {
 	return []route{
 		{"GET", "/fence", a.onCluster(func(t *term, _ *http.Request) (any, error) { return t.FenceStatus(), nil })},
-		{"POST", "/fence", a.onCluster(withBody(a.httpChangeFence))},
+		{"POST", "/fence", a.onCluster(withBody(httpChangeFence))},
 		{"POST", "/fence/report", a.onCluster(withBody(httpReportFence))},
 	}
 }
 
-func (a *API) httpChangeFence(t *term, r *http.Request, q api.ChangeFence) (any, error) {
-	if q.To.Closed() && !t.FenceStatus().State.Closed() {
-		if err := a.checkSchedulersKeepFence(r.Context(), t.group); err != nil {
-			return nil, err
-		}
-	}
+func httpChangeFence(t *term, _ *http.Request, q api.ChangeFence) (any, error) {
 	err := t.change(http.StatusConflict, func(m *machine.Term, at machine.Now) (*machine.Save, error) {
 		return m.ChangeFence(q, at)
 	})
@@ -35,16 +29,6 @@ func (a *API) httpChangeFence(t *term, r *http.Request, q api.ChangeFence) (any,
 		return nil, &apiError{http.StatusConflict, "another process has changed the fence at the same time"}
 	}
 	return now, nil
-}
-
-// checkSchedulersKeepFence returns an error if a scheduler would not know the fence when it leads.
-func (a *API) checkSchedulersKeepFence(ctx context.Context, group Group) error {
-	for _, m := range a.levelsOf(ctx, group) {
-		if machine.IgnoresFence(m.Release) {
-			return &apiError{http.StatusConflict, "scheduler " + m.Name + " runs release " + m.Release + ", which has no fence: upgrade it"}
-		}
-	}
-	return nil
 }
 
 func httpReportFence(t *term, _ *http.Request, r api.FenceReport) (any, error) {

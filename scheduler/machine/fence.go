@@ -8,6 +8,7 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/internal/timestamp"
+	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
@@ -76,10 +77,6 @@ func (t *Term) toldFence() *registration.Fence {
 	return &registration.Fence{Epoch: f.Epoch, StandbyOf: f.Source.Cluster, Lifted: !f.State.Closed()}
 }
 
-// IgnoresFence reports whether a process of a release would ignore a fence. No earlier release can run beside
-// this one.
-func IgnoresFence(release string) bool { return strings.HasPrefix(release, "0.7.") }
-
 // ChangeFence begins a new epoch. It returns nil if an earlier request has promoted the cluster or lifted the
 // fence.
 func (t *Term) ChangeFence(q api.ChangeFence, at Now) (*Save, error) {
@@ -144,13 +141,13 @@ func (t *Term) checkFenceChange(q *api.ChangeFence, at Now) error {
 
 // checkStoresHear returns an error if a store could not confirm a first fence.
 func (t *Term) checkStoresHear(at Now) error {
+	if !feature.Fence.On(t.ClusterLevel()) {
+		return errors.New("a process of an earlier release would ignore the fence: run `shoal ctl upgrade finish` first")
+	}
 	for _, s := range t.Cluster.Stores() {
-		switch {
-		case s.Silent(at.Now) && t.mayServeUnheard(s, at):
+		if s.Silent(at.Now) && t.mayServeUnheard(s, at) {
 			return errors.Errorf("store %d at %s does not report, and may still accept writes: start it, or if it is lost, "+
 				"run `shoal ctl store delete %[1]d --force`", s.ID(), s.Meta.Address)
-		case !s.Silent(at.Now) && IgnoresFence(s.Release()):
-			return errors.Errorf("store %d at %s runs release %s, which has no fence: upgrade it", s.ID(), s.Meta.Address, s.Release())
 		}
 	}
 	return nil

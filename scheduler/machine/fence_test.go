@@ -90,9 +90,9 @@ func TestLifeOfAStandby(t *testing.T) {
 // A silent store may still serve. Only one that knows a fence has a lease.
 func TestWhichStoresMustConfirmAFence(t *testing.T) {
 	r := newFenceRig(t)
-	r.heartbeat(2, registration.Store{Release: "0.7.0"})
-	require.ErrorContains(t, r.change(follow), "has no fence")
-	r.heartbeat(2, registration.Store{})
+	r.finished = feature.Oldest
+	require.ErrorContains(t, r.change(follow), "upgrade finish")
+	r.finished = feature.Latest
 	require.NoError(t, r.change(follow))
 	epoch := r.Fence().Epoch
 	require.Equal(t, []uint64{1, 2}, r.FenceStatus(r.at).Unconfirmed)
