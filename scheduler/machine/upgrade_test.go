@@ -61,7 +61,7 @@ func TestATermRaisesAnOldLevel(t *testing.T) {
 	require.Equal(t, finishedOp(feature.Oldest).Value, d[finishedKey])
 	require.Empty(t, oldStores(), "the level is raised only once")
 	_, err := m.PutStore(store(1), registration.Store{Level: 3}, now())
-	require.ErrorContains(t, err, "Start the store with a build of level 10 or later")
+	require.ErrorContains(t, err, "Start the store with a build of level 9 or later")
 }
 
 func TestAClusterOfTheFirstReleaseHasRawData(t *testing.T) {
