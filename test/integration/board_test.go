@@ -42,6 +42,7 @@ func ownExpressions(t *testing.T) (all []string) {
 
 var (
 	selector = regexp.MustCompile(`\b((?:tikv|pd|etcd|shoal|process)_[a-z0-9_]+)(?:\{([^}]*)\})?`)
+	absent   = regexp.MustCompile(`^shoal_(keyspace|http|consumer)_`)
 	equality = regexp.MustCompile(`[a-z_]+="[^"]*"`)
 )
 
@@ -67,8 +68,8 @@ func requireOwnExpressions(t *testing.T, pages map[string]string) {
 	}
 	for _, expression := range ownExpressions(t) {
 		for _, s := range selector.FindAllStringSubmatch(expression, -1) {
-			// This cluster has neither keyspaces nor a gateway. test/monitoring fires their alerts.
-			if strings.HasPrefix(s[1], "shoal_keyspace_") || strings.HasPrefix(s[1], "shoal_http_") {
+			// This cluster has no keyspace, gateway or consumer. test/monitoring fires their alerts.
+			if absent.MatchString(s[1]) {
 				continue
 			}
 			require.True(t, shown(s[1], s[2]), "no process shows %s, which is in %s", s[0], expression)
