@@ -142,6 +142,10 @@ type Cluster struct {
 	// GCSafePoint need may be deleted: every store rejects these readers.
 	TxnSafePoint uint64 `json:"txn_safe_point,omitempty"`
 	GCSafePoint  uint64 `json:"gc_safe_point,omitempty"`
+	// Held has the keyspaces whose consumers need versions below the safe points. HeldHeard is set once every
+	// store knows it.
+	Held      Held `json:"held,omitempty"`
+	HeldHeard bool `json:"held_heard,omitempty"`
 	// Timestamp is not below any timestamp that was allocated before this answer.
 	Timestamp uint64 `json:"timestamp,omitempty"`
 	// IDBound and TimeBound are the saved bounds of ids and of timestamps, the latter in milliseconds since
@@ -154,6 +158,8 @@ type Cluster struct {
 	DeletedKeyspaces KeyspaceIDs `json:"deleted_keyspaces,omitempty"`
 	// Access has the grants of certificates and the revoked keys, if there are any.
 	Access *access.Table `json:"access,omitempty"`
+	// Fence is nil if the cluster has never had one.
+	Fence *Fence `json:"fence,omitempty"`
 	// Collector is the process that runs gc: SchedulerCollects, or the address of a client.
 	Collector string `json:"collector,omitempty"`
 	// CatchUp is set only in the answers to the heartbeats of a store that is catching up.

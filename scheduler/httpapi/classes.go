@@ -27,6 +27,7 @@ func Classes() audit.Classes {
 		"/pd/api/v1/debug/pprof/": audit.Admin,
 	}
 	classes.Add(api.OwnPrefix, ownClasses())
+	classes.Add(api.OwnPrefix+"/consumers", consumerClasses())
 	classes.Add(api.KeyspacePrefix, keyspaceClasses())
 	classes.Add(api.Prefix, clusterClasses(), storeClasses(), regionClasses(), settingClasses(), ruleClasses())
 	return classes
@@ -47,6 +48,7 @@ func ownClasses() audit.Classes {
 		"GET /gc":                  audit.Monitor,
 		"GET /contention":          audit.Monitor,
 		"GET /data":                audit.Monitor,
+		"GET /fence":               audit.Monitor,
 
 		"GET /access":        audit.Admin,
 		"GET /audit":         audit.Admin,
@@ -69,9 +71,13 @@ func ownClasses() audit.Classes {
 		"POST /data/keyspaces":                audit.ChangeOf(api.OwnPrefix + "/data"),
 		"POST /defrag":                        audit.Change,
 		"POST /gc/run":                        audit.Change,
+		"POST /gc/keep":                       audit.Change,
+		"POST /reverts":                       audit.Change,
 		"POST /backups/report":                audit.Routine,
 		"POST /backups/forget":                audit.Change,
 		"POST /backups/restored":              audit.Change,
+		"POST /fence":                         audit.Change,
+		"POST /fence/report":                  audit.Routine,
 		"POST /gc/resume":                     audit.Change,
 		"POST /leases/use":                    audit.TeamRoutine,
 		"POST /leases/use/{name}":             audit.TeamRoutine,
@@ -79,6 +85,18 @@ func ownClasses() audit.Classes {
 		"POST /leases/resume":                 audit.Change,
 		"POST /members/name/{name}/peer-urls": audit.ChangeOf(api.Prefix + "/members"),
 		"POST /upgrade/finish":                audit.ChangeOf(api.OwnPrefix + "/cluster"),
+	}
+}
+
+// consumerClasses are those of consumerRoutes.
+func consumerClasses() audit.Classes {
+	return audit.Classes{
+		"GET ":                         audit.Monitor,
+		"GET /of/{name}":               audit.Team,
+		"POST /hold":                   audit.WriterRoutine,
+		"POST /hold/{name}":            audit.WriterRoutine,
+		"DELETE /{consumer}":           audit.WriterChange,
+		"DELETE /{consumer}/of/{name}": audit.WriterChange,
 	}
 }
 

@@ -39,9 +39,12 @@ type Loader struct {
 	access     access.Table
 	tokens     []api.Token
 	collector  collectorRecords
+	lifeTime   time.Duration
 	backups    backups
 	origin     api.Origin
+	fence      api.Fence
 	leases     leaseMarks
+	consumers  consumers
 	aged       agedTimestamp
 	now        time.Time
 	// Outdated has regions that other regions have replaced (regions are saved later than their heartbeats), and
@@ -61,6 +64,7 @@ func NewLoader(cfg Config, now time.Time) *Loader {
 		cfg: cfg, picture: cluster.New(), safe: newSafePoints(), settings: newSettings(cfg.Schedule),
 		data: registration.RawData,
 		now:  now, spaces: newKeyspaces(), backups: make(backups),
+		consumers: consumers{byKey: make(map[string]consumer)},
 	}
 }
 
@@ -93,12 +97,16 @@ func (l *Loader) Take(key string, value []byte) (err error) {
 		l.data = registration.Data(value)
 	case key == originKey:
 		err = json.Unmarshal(value, &l.origin)
+	case key == fenceKey:
+		err = json.Unmarshal(value, &l.fence)
 	case key == agingKey:
 		err = json.Unmarshal(value, &l.aged)
 	case key == tokensKey:
 		err = json.Unmarshal(value, &l.tokens)
 	case key == leasesKey:
 		err = json.Unmarshal(value, &l.leases)
+	case key == heldKey, strings.HasPrefix(key, consumerPrefix):
+		err = l.consumers.load(key, value)
 	case key == AccessKey:
 		err = json.Unmarshal(value, &l.access)
 	case key == skippedKey:
@@ -122,6 +130,8 @@ func (l *Loader) Take(key string, value []byte) (err error) {
 		err = l.settings.load(key, value)
 	case key == collectorKey, key == clientCollectsKey, key == BootstrapTimeKey:
 		err = l.collector.load(key, value)
+	case key == lifeTimeKey:
+		err = json.Unmarshal(value, &l.lifeTime)
 	case key == txnPointKey, strings.HasPrefix(key, gcKey):
 		err = l.safe.load(key, value)
 	}
@@ -155,6 +165,7 @@ func (l *Loader) Term(at Now) (*Term, *Save) {
 			all.Ops = append(all.Ops, l.leases.op())
 		}
 		l.ids += forcedIDs
+		all.Ops = append(all.Ops, l.doubtProgress()...)
 	}
 	inherited, unfit := l.settings.inherit(&l.cfg.Schedule)
 	if all.Ops = append(all.Ops, inherited...); unfit != nil {
@@ -169,11 +180,13 @@ func (l *Loader) Term(at Now) (*Term, *Save) {
 		emptying:  dataChange{number: l.emptying.number, since: at.Now},
 		reserving: dataChange{number: l.reserving.number, since: at.Now},
 	}
-	t.tokens, t.origin = l.tokens, l.origin
+	t.tokens, t.origin, t.fence = l.tokens, l.origin, fence{Fence: l.fence, heard: at.Now}
 	t.leases = newLeases(l.leases, ts.Latest(at))
+	t.consumers = l.consumers
 	t.safe.calendar = calendar{at.Wall, at.Now}
 	t.collector = l.collector.client(t.safe.txn)
-	t.gcRun.due = at.Now.Add(max(min(firstRunAfter, l.cfg.GC.LifeTime), l.collector.pause(at)))
+	t.lifeTime = l.lifeTime
+	t.gcRun.due = at.Now.Add(max(min(firstRunAfter, t.LifeTime()), l.collector.pause(at)))
 	if l.collector.pause(at) <= 0 {
 		t.jumps.aging = aging{l.aged, t.gcRun.due.Sub(at.Now), at.Now, at.Now}
 	}

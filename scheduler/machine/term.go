@@ -106,6 +106,7 @@ type Term struct {
 	safe      safePoints
 	// gcConfig configures gc, and gcRun is the current run; see gc_run.go.
 	gcConfig GCConfig
+	lifeTime time.Duration // 0 unless an administrator has set it
 	gcRun    GCRun
 	jumps    jumps
 	// collector is the client that runs gc in place of the scheduler, or nil; see collector.go.
@@ -120,8 +121,12 @@ type Term struct {
 	// backups are the destinations of backups: see backups.go.
 	backups backups
 	origin  api.Origin
+	// fence is the cluster's fence: see fence.go.
+	fence fence
 	// leases has the marks of the keyspaces with leases: see leases.go.
 	leases leases
+	// consumers are the named watches: see consumers.go.
+	consumers consumers
 	// access are the grants: see access.go.
 	access access.Table
 	// tokens are those of the HTTP gateways: see tokens.go.

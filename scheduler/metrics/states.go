@@ -76,6 +76,10 @@ var stateGauges = []struct {
 		"shoal_log_backup_lag_seconds",
 		"Age of the changes that `shoal ctl backup --log` has kept, also after the command has ended; 0 without one.", nil,
 	},
+	{"shoal_fenced", "1 while the cluster rejects writes because it is a standby or fenced, else 0.", nil},
+	{"shoal_standby_lag_seconds", "Age of the source's state that a standby has; 0 for other clusters.", nil},
+	{"shoal_standby_applied_timestamp_seconds", "Time of the source's state that a standby has.", nil},
+	{"shoal_standby_stalled", "1 while a standby has no follower, or its follower reports an error, else 0.", nil},
 	{"shoal_keyspace_size_bytes", "Estimated size of one replica of a keyspace, with old versions.", []string{"keyspace"}},
 	{"shoal_keyspace_keys", "Estimated number of a keyspace's keys, with old versions.", []string{"keyspace"}},
 	{"shoal_keyspace_regions", "Number of a keyspace's regions.", []string{"keyspace"}},
@@ -93,6 +97,8 @@ var stateGauges = []struct {
 	},
 	{"shoal_leases", "Leases of clients in all keyspaces, without the keys that have a TTL of their own.", nil},
 	{"shoal_leases_overdue_seconds", "How far the expiry of leases and of transactions' keys is behind.", nil},
+	{"shoal_consumer_lag_seconds", "Age of a consumer's acknowledged position.", []string{"keyspace", "consumer"}},
+	{"shoal_consumer_hold_seconds", "The lag at which a consumer's hold ends.", []string{"keyspace", "consumer"}},
 	{"shoal_backups_overdue", "Schedules without a good backup for one and a half intervals.", nil},
 	{"shoal_log_backups_with_gap", "Logs of backups that lack a bulk load, the deletion of a range or a recovery.", nil},
 	{"pd_cluster_id", "The cluster's ID, rounded to a floating-point number.", nil},
@@ -264,7 +270,9 @@ func (t leader) showTerm(show show) {
 	show("pd_cluster_tso_gap_millionseconds", float64(ahead.Milliseconds()), "global")
 	show("shoal_gc_client_silence_seconds", t.CollectorSilence().Seconds())
 	t.showBackups(show)
+	t.showFence(show)
 	t.showLeases(show)
+	t.showConsumers(show)
 	show("pd_lease_local_ttl_remaining_seconds", max(0, now.LeaseEnd.Sub(now.Now).Seconds()))
 	for kind, value := range t.clusterStatus() {
 		show("pd_cluster_status", value, kind)

@@ -40,7 +40,7 @@ func (r *run) prepare() bool {
 		}
 		return err
 	}) && step("reach its gateway", r.reachGateway) && step("record commits", r.startFeed) &&
-		step("start the neighbours", r.startNeighbours)
+		step("start its consumer", r.startConsumer) && step("start the neighbours", r.startNeighbours)
 }
 
 func (r *run) disconnect() {
@@ -137,6 +137,9 @@ func (r *run) reachGateway() error {
 func (r *run) startNeighbours() error {
 	if !r.plan.Cluster.Neighbours {
 		return nil
+	}
+	if err := r.startReverter(); err != nil {
+		return err
 	}
 	all := r.plan.keys()
 	for _, name := range []string{"before", "after", either(r.plan.Cluster.Keyspace, "", tenant)} {

@@ -56,8 +56,11 @@ type run struct {
 	keyspace []byte // the prefix of the programs' keys
 	feed     recorder
 	raw      *rawNeighbour // nil without neighbours
+	consumer *consumer     // nil unless the plan has one
 	// helpers are the goroutines that end with ctx.
 	helpers sync.WaitGroup
+	// reverting is set once the reverter runs.
+	reverting bool
 
 	// progress counts the calls and steps of the run that have ended.
 	progress atomic.Int64
@@ -247,7 +250,7 @@ func (r *run) perform() {
 	close(release)
 	r.expect(failure("hang", "the programs do not close their connections"))
 	connected.Wait()
-	_ = ok && r.checkExpiry() && r.checkKeys() && r.awaitFeed() && r.checkRemains()
+	_ = ok && r.checkExpiry() && r.checkKeys() && r.awaitFeed() && r.checkConsumer() && r.checkRemains()
 }
 
 func (r *run) interpret(name string, p Program, finished func()) {
