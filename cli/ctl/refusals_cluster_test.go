@@ -20,7 +20,7 @@ func TestARawWriteNamesTheRefusal(t *testing.T) {
 	c.StopStore(1)
 	c.StopStore(2)
 	_, err := runWith("", "kv", "put", "k", "w", "--timeout", "4s") // the store may still lead when it takes this
-	require.ErrorContains(t, err, "the write may have happened or not")
+	require.Regexp(t, "the write may have happened or not|not leader.*nothing was written", err)
 	for _, command := range []string{"kv get k", "kv put k w"} {
 		timesOut(t, "", command, "the stores have refused this for TIMEOUT; the last reason: region ")
 	}

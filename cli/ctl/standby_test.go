@@ -247,7 +247,9 @@ func TestPlannedSwitch(t *testing.T) {
 	var fenced shownFence
 	require.NoError(t, json.Unmarshal([]byte(ctl(t, "fence", "--confirm", "--pd", s.source, "-o", "json")), &fenced))
 	require.ErrorContains(t, open.Commit(t.Context()), "the cluster's fence rejects writes")
-	require.Contains(t, ctl(t, "health", "--pd", s.source), "the cluster is fenced")
+	eventually(t, "the health, which may be a second old, names the fence", func() bool {
+		return strings.Contains(ctl(t, "health", "--pd", s.source), "the cluster is fenced")
+	})
 	want := scanned(t, "--pd", s.source)
 
 	ctl(t, "promote", "--at-least", fmt.Sprint(fenced.Last))
