@@ -44,6 +44,10 @@ func (c *Client) doAt(ctx context.Context, method, path string, body, into any) 
 	var tried []string
 	refusals := 0
 	for _, addr := range c.addresses.All() {
+		if _, electing := stderrors.AsType[*Error](best); electing && c.isSilent(ctx, addr) {
+			c.addresses.Failed(addr) // probably the former leader
+			continue
+		}
 		err := c.attempt(ctx, method, c.scheme+addr, path, text, into)
 		refused, answered := stderrors.AsType[*Error](err)
 		if err == nil || answered && refused.Code != http.StatusServiceUnavailable {
@@ -72,7 +76,7 @@ func (c *Client) doAt(ctx context.Context, method, path string, body, into any) 
 	return best
 }
 
-// probeTimeout is how long a new client waits for a scheduler before it prefers the next one.
+// probeTimeout is how long a client waits for a scheduler that may hang, before it prefers the next one.
 const probeTimeout = 500 * time.Millisecond
 
 // skipSilent moves the schedulers that do not answer quickly to the end of the addresses, once. Otherwise a
@@ -84,15 +88,19 @@ func (c *Client) skipSilent(ctx context.Context) {
 	}
 	all := c.addresses.All()
 	for _, addr := range all[:len(all)-1] {
-		probe, cancel := context.WithTimeout(ctx, probeTimeout)
-		_ = c.ask(probe, http.MethodGet, c.scheme+addr+api.Prefix+"/ping", nil, nil) // the request reports an error
-		silent := probe.Err() != nil
-		cancel()
-		if !silent || ctx.Err() != nil {
+		if !c.isSilent(ctx, addr) {
 			return
 		}
 		c.addresses.Failed(addr)
 	}
+}
+
+// isSilent reports whether a scheduler neither answers nor refuses a ping within probeTimeout.
+func (c *Client) isSilent(ctx context.Context, addr string) bool {
+	probe, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	_ = c.ask(probe, http.MethodGet, c.scheme+addr+api.Prefix+"/ping", nil, nil) // the request reports an error
+	return probe.Err() != nil && ctx.Err() == nil
 }
 
 // attempt sends a request to one scheduler. Unless its error is ErrUndetermined, a repetition is safe.

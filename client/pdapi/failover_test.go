@@ -66,6 +66,14 @@ func TestANewClientDoesNotWaitForAFirstAddressThatHangs(t *testing.T) {
 	require.NoError(t, err)
 }
 
+func TestAClientDoesNotWaitForTheFormerLeaderDuringAnElection(t *testing.T) {
+	hangs := func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
+	ctx, cancel := context.WithTimeout(t.Context(), answerBy-time.Millisecond)
+	defer cancel()
+	_, err := group(t, answers(503, "no leader"), hangs, answers(200, "{}")).Stores(ctx)
+	require.NoError(t, err)
+}
+
 func TestAnAnswerExplainsMoreThanSilence(t *testing.T) {
 	_, err := group(t, breaksOff, answers(503, "no leader"), breaksOff).Stores(t.Context())
 	require.Equal(t, &Error{503, "no leader"}, err)

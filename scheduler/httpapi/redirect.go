@@ -1,20 +1,26 @@
 package httpapi
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httputil"
 	"net/url"
 	"strconv"
 	"strings"
+	"sync"
+	"time"
 
+	"github.com/pingcap/errors"
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/audit"
 	"github.com/shoal-kv/shoal/internal/profiling"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/proto/errtext"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/dashboard"
+	"github.com/shoal-kv/shoal/scheduler/meta"
 )
 
 // redirectorHeader names the member that forwarded a request. The receiver serves the request or rejects it.
@@ -62,7 +68,9 @@ func (a *API) Redirected(here http.Handler) http.Handler {
 			writeJSON(w, http.StatusServiceUnavailable, fmt.Sprintf("the leader's URL: %v", err))
 			return
 		}
-		a.redirect(leader.Name, to).ServeHTTP(w, r)
+		if !a.forward(w, r, group, leader, to) {
+			a.Redirected(here).ServeHTTP(w, r)
+		}
 	})
 }
 
@@ -78,8 +86,24 @@ func (a *API) introduce(h http.Header, group Group) (cluster string) {
 	return cluster
 }
 
-func (a *API) redirect(leader string, to *url.URL) http.Handler {
-	return &httputil.ReverseProxy{
+// leaderCheckEvery is the interval at which a follower checks whether a forwarded read has lost its leader.
+const leaderCheckEvery = 100 * time.Millisecond
+
+var errNewLeader = errors.NewNoStackError("another scheduler leads")
+
+// forward passes a request to the leader. It returns false, and has written nothing, if it has given a read
+// up because another scheduler leads. Otherwise a leader that hangs would keep the read until its client
+// leaves. A change is never given up, because it may be the cause of the new leader.
+func (a *API) forward(w http.ResponseWriter, r *http.Request, group Group, leader meta.MemberInfo, to *url.URL) bool {
+	ctx, cancel := context.WithCancelCause(r.Context())
+	defer cancel(nil)
+	answering := func() {}
+	if r.Method == http.MethodGet && r.ContentLength == 0 {
+		answering = whenReplaced(group, leader, func() { cancel(errNewLeader) })
+		defer answering()
+	}
+	done := true
+	proxy := &httputil.ReverseProxy{
 		Transport: a.redirects,
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.SetURL(to)
@@ -87,9 +111,35 @@ func (a *API) redirect(leader string, to *url.URL) http.Handler {
 			r.Out.Header.Set(redirectorHeader, a.cfg.Name)
 			a.cfg.Security.NameCaller(r.In, r.Out)
 		},
+		ModifyResponse: func(*http.Response) error {
+			answering()
+			return ctx.Err()
+		},
 		ErrorLog: zap.NewStdLog(a.cfg.Logger),
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
-			writeJSON(w, http.StatusServiceUnavailable, fmt.Sprintf("the leader %s does not answer: %v", leader, err))
+			if done = context.Cause(ctx) != errNewLeader; done {
+				writeJSON(w, http.StatusServiceUnavailable, fmt.Sprintf("the leader %s does not answer: %v", leader.Name, err))
+			}
 		},
+	}
+	proxy.ServeHTTP(w, r.WithContext(ctx))
+	return done
+}
+
+// whenReplaced calls f if the group gets another leader. It does not call f after stop has returned.
+func whenReplaced(group Group, leader meta.MemberInfo, f func()) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		for wait.Sleep(ctx, leaderCheckEvery) {
+			if now, ok := group.Leader(); ok && now.ID != leader.ID {
+				f()
+				return
+			}
+		}
+	})
+	return func() {
+		cancel()
+		watching.Wait()
 	}
 }
