@@ -11,6 +11,7 @@ import (
 	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/internal/errcode"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	stored "github.com/shoal-kv/shoal/proto/receipt"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
@@ -50,16 +51,20 @@ func writeConsumer(txn *keyclient.Txn, name string, row consumerRow) {
 	txn.Replace(consumerKey(name), value)
 }
 
+// ownSession returns a session as the row has it. A restore or a standby copies the row to another cluster, where
+// the cursors of the source must not acknowledge anything: their changes may not exist there.
+func (c *Client) ownSession(session uint64) uint64 { return session ^ c.Scheduler().ClusterID() }
+
 // readOwn returns the row of a consumer, unless the cursor's session has lost the name.
-func readOwn(ctx context.Context, txn *keyclient.Txn, at Cursor) (consumerRow, error) {
+func (c *Client) readOwn(ctx context.Context, txn *keyclient.Txn, at Cursor) (consumerRow, error) {
 	row, err := readConsumer(ctx, txn, at.Name)
 	switch {
 	case err != nil:
 	case row.Position == 0:
 		err = errcode.Errorf(errcode.Fenced, "consumer %q was deleted, so this watch has ended", at.Name)
-	case row.Session != at.Session:
-		err = errcode.Errorf(errcode.Fenced, "another watch has taken the name of consumer %q, and continues at its "+
-			"position: end this one", at.Name)
+	case row.Session != c.ownSession(at.Session):
+		err = errcode.Errorf(errcode.Fenced, "another watch has taken the name of consumer %q, or the cluster was "+
+			"restored: end this watch", at.Name)
 	}
 	return row, err
 }
@@ -100,7 +105,7 @@ type Consumer struct {
 
 // TakeConsumer creates a consumer, or fences the watch that has its name. It returns its position.
 func (c *Client) TakeConsumer(ctx context.Context, q Consumer) (Cursor, error) {
-	row := consumerRow{Session: q.Session, HoldSeconds: int64(cmp.Or(q.Hold, api.DefaultHold) / time.Second)}
+	row := consumerRow{Session: c.ownSession(q.Session), HoldSeconds: int64(cmp.Or(q.Hold, api.DefaultHold) / time.Second)}
 	err := cmp.Or(c.checkConsumers(), row.hold(q.Name).Validate())
 	if err == nil {
 		err = c.checkPast(ctx, q.After)
@@ -138,7 +143,7 @@ func (c *Client) Advance(ctx context.Context, at Cursor, first, last, ts uint64)
 		return at, nil
 	}
 	txn := c.keys.Begin()
-	row, err := readOwn(ctx, txn, at)
+	row, err := c.readOwn(ctx, txn, at)
 	at.Far = between(row.Position, ts) >= reportEvery
 	if err != nil || !due {
 		return at, overtaken(err)
@@ -161,7 +166,7 @@ func (c *Client) Advance(ctx context.Context, at Cursor, first, last, ts uint64)
 
 // Ack lets a transaction acknowledge a batch, and all batches before it. An error also ends the transaction.
 func (c *Client) Ack(ctx context.Context, txn *keyclient.Txn, at Cursor) error {
-	row, err := readOwn(ctx, txn, at)
+	row, err := c.readOwn(ctx, txn, at)
 	if err == nil {
 		err = c.checkPast(ctx, at.Timestamp)
 	}
@@ -185,7 +190,7 @@ func (c *Client) Acked(ctx context.Context, at Cursor) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, ackedTimeout)
 	defer cancel()
-	if row, err := readOwn(ctx, c.keys.Begin(), at); err == nil {
+	if row, err := c.readOwn(ctx, c.keys.Begin(), at); err == nil {
 		_ = c.report(ctx, at.Name, row)
 	}
 }
@@ -214,6 +219,16 @@ func (c *Client) DeleteConsumer(ctx context.Context, name string) (existed bool,
 			name, err)
 	}
 	return existed || held, err
+}
+
+// ConsumerNames returns the names in the consumers' rows. After a restore, the scheduler knows none of them.
+func (c *Client) ConsumerNames(ctx context.Context) (names []string, _ error) {
+	all := keyclient.Scan{Range: keyrange.Prefix(consumerKey(""))}
+	err := c.keys.Begin().Scan(ctx, all, func(row keyclient.Row) bool {
+		names = append(names, string(row.Key[len(stored.ConsumerPrefix):]))
+		return true
+	})
+	return names, err
 }
 
 func (c *Client) checkConsumers() error {

@@ -43,7 +43,7 @@ var (
 	// ErrRestored tells a holder that its keys may have older values, and that its fencing tokens are void.
 	ErrRestored = errcode.Errorf(errcode.NotFound,
 		"the lease was restored from a backup, and cannot be used: revoke it to free its locks, and make a new one")
-	ErrRestoring = errors.NewNoStackError("leases are suspended until a restore has ended: `shoal ctl health` shows it")
+	ErrRestoring = errors.NewNoStackError("leases are suspended until a restore has ended, or a standby is promoted: `shoal ctl health` shows it")
 	// ErrConflict means that another transaction has used the same rows, and the operation can begin again.
 	ErrConflict error = &errcode.Error{
 		Code: errcode.Conflict, RolledBack: true,

@@ -101,6 +101,8 @@ func (t *Term) HoldChanges(name string, h api.Hold, at Now) (*Save, error) {
 	switch oldest := max(t.OldestHeld(name), t.Origin(name).Since); {
 	case !feature.Consumers.On(t.ClusterLevel()):
 		return nil, errcode.Errorf(errcode.Unsupported, "consumers need a finished upgrade: run `shoal ctl upgrade finish`")
+	case t.fence.State.Standby():
+		return nil, errcode.Errorf(errcode.Unsupported, "a standby has no consumers: run them at its source")
 	case h.Validate() != nil:
 		return nil, h.Validate()
 	case !exists:
@@ -171,7 +173,7 @@ func (t *Term) Consumers(at Now) []api.Consumer {
 func (t *Term) judgeConsumer(c consumer, at Now) (time.Duration, api.ConsumerState) {
 	lag := max(0, timestamp.Elapsed(c.Position, at.Timestamp)-t.jumps.sum)
 	switch hold := time.Duration(c.HoldSeconds) * time.Second; {
-	case c.Position < t.consumers.held.Oldest(c.Space, t.safe.txn):
+	case c.Position < max(t.consumers.held.Oldest(c.Space, t.safe.txn), t.Origin(c.Keyspace).Since):
 		return lag, api.ConsumerLost
 	case lag > hold:
 		return lag, api.ConsumerExpired
