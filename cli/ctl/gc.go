@@ -92,8 +92,8 @@ func gcRows(t table.Writer, s *shownGC) {
 	row("GC safe point", s.GC, "what only older readers need is deleted")
 	for _, b := range s.Barriers {
 		until := "until it is removed"
-		if end := time.Unix(b.ExpiredAt, 0); end.Before(s.Now.AddDate(100, 0, 0)) {
-			until = "for another " + brief(end.Sub(s.Now))
+		if b.ExpiredAt < s.Now.AddDate(100, 0, 0).Unix() { // time.Unix would overflow
+			until = "for another " + brief(time.Unix(b.ExpiredAt, 0).Sub(s.Now))
 		}
 		row("barrier of "+b.ServiceID, b.SafePoint, "keeps what was there then, "+until)
 	}
