@@ -29,9 +29,10 @@ func promoteCommand(opts *options) *cobra.Command {
 Make sure that no program writes to the source any more: this command does not reach it.
 
 The command replays what the bucket still has, and prints the moment of the source's state
-that the cluster then has. Later commits of the source are lost. If the bucket is gone or
-does not answer, the standby keeps the state of its last finished round. A wrong key or
-wrong credentials change nothing. If the command is interrupted, run it again.
+that the cluster then has. Later commits of the source are lost. The command fails if
+the bucket is gone, silent or damaged, or if the key is wrong. If you cannot mend that,
+--without-bucket keeps the state of the standby's last finished round. If the command is
+interrupted, run it again.
 
 URL replaces the one that the follower has used. For a planned switch, give --at-least the
 timestamp that "shoal ctl fence" has printed at the source. Then no commit is lost.`,
@@ -78,6 +79,10 @@ func (p *promotions) run(cmd *cobra.Command, args []string) error {
 		return p.explain(ctx, err)
 	}
 	took := time.Since(began)
+	for _, c := range done.Consumers {
+		cmd.PrintErrf("warning: consumer %q in keyspace %q cannot continue here: see \"After a restore\" in the guide to consumers\n",
+			c.Name, c.Keyspace)
+	}
 	if p.output == asJSON {
 		return p.print(cmd.OutOrStdout(), shownPromotion{done, took.Seconds()}, nil)
 	}

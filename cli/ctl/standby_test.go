@@ -146,11 +146,14 @@ func TestStandbyHidesAnUnfinishedRound(t *testing.T) {
 
 	s.stopLog()
 	require.NoError(t, os.RemoveAll(s.place))
+	fail(t, "nothing is changed", "promote")
+	fail(t, "has no backup of cluster", "promote", t.TempDir())
+	require.Equal(t, api.Following, s.fence().State)
 	var done shownPromotion
 	err = db.Update(ctx, func(tx *shoal.Tx) error {
 		_, err := tx.Get([]byte("changed"))
 		require.NoError(t, err)
-		require.NoError(t, json.Unmarshal([]byte(ctl(t, "promote", "-o", "json")), &done))
+		require.NoError(t, json.Unmarshal([]byte(ctl(t, "promote", "--without-bucket", "-o", "json")), &done))
 		return tx.Put([]byte("late"), []byte("1"))
 	})
 	require.ErrorIs(t, err, shoal.ErrTooOld, "its timestamp was that of all readers")
@@ -244,6 +247,7 @@ func TestPlannedSwitch(t *testing.T) {
 	open, err := openBank(t, s.source).client.Begin()
 	require.NoError(t, err)
 	require.NoError(t, open.Set([]byte("open"), []byte("1")))
+	s.atSource("config set leader-schedule-limit 77")
 	var fenced shownFence
 	require.NoError(t, json.Unmarshal([]byte(ctl(t, "fence", "--confirm", "--pd", s.source, "-o", "json")), &fenced))
 	require.ErrorContains(t, open.Commit(t.Context()), "the cluster's fence rejects writes")
@@ -253,9 +257,51 @@ func TestPlannedSwitch(t *testing.T) {
 	want := scanned(t, "--pd", s.source)
 
 	ctl(t, "promote", "--at-least", fmt.Sprint(fenced.Last))
+	catalog, err := backup.OpenCatalog(t.Context(), placeOf(t, s.place), 0)
+	require.NoError(t, err)
+	saved, err := catalog.Settings(t.Context(), s.fence().Source.Cluster)
+	require.NoError(t, err)
+	require.EqualValues(t, 77, saved.Config["schedule.leader-schedule-limit"], "the last settings, with the grants, precede the fence")
 	require.Regexp(t, "^(2h|3h)", ctl(t, "kv", "ttl", "lasting"))
 	require.NotRegexp(t, "^(2h|3h)", ctl(t, "kv", "ttl", "permanent"))
 	eventually(t, "the keys expire", func() bool { return len(scanned(t)) == 2 })
 	require.Equal(t, want, scanned(t, "--pd", s.source), "nothing expires at the source")
 	require.Equal(t, map[string]string{"permanent": "1", "lasting": "1"}, scanned(t))
+}
+
+// A damaged chunk hides later commits, so only the administrator may give them up. The source's consumer
+// cannot continue, and its batches cannot be acknowledged.
+func TestAPromotionLosesNothingSilently(t *testing.T) {
+	s := newSites(t, "kv put --txn a 1")
+	var batch shoal.Batch
+	for b, err := range openDB(t, s.source).Watch(t.Context(), shoal.Prefix("outbox/"), 0, shoal.Named("billing")) {
+		require.NoError(t, err)
+		if batch = b; len(b.Changes) > 0 {
+			break
+		}
+		s.atSource("kv put outbox/1 ann")
+	}
+	_, stop := inBackground(t, "restore", s.place, "--follow")
+	s.awaitStandby()
+	stop()
+	for _, err := range openDB(t, s.standby).Watch(t.Context(), shoal.Prefix("outbox/"), 0, shoal.Named("early")) {
+		require.ErrorContains(t, err, "a standby has no consumers")
+		break
+	}
+	s.atSource("kv put hidden 1")
+	s.awaitLog()
+	s.stopLog()
+	chunks, err := filepath.Glob(filepath.Join(s.generation, "changes", "*", "*"))
+	require.NoError(t, err)
+	require.NotEmpty(t, chunks)
+	for _, chunk := range chunks {
+		require.NoError(t, os.WriteFile(chunk, []byte("damaged"), 0o600))
+	}
+
+	fail(t, "--without-bucket", "promote")
+	fail(t, "this is a standby of cluster", "kv", "put", "a", "2")
+	var done shownPromotion
+	require.NoError(t, json.Unmarshal([]byte(ctl(t, "promote", "--without-bucket", "-o", "json")), &done))
+	require.Equal(t, []backup.InheritedConsumer{{Name: "billing"}}, done.Consumers)
+	require.ErrorIs(t, openDB(t, s.standby).Ack(t.Context(), batch), shoal.ErrFenced)
 }

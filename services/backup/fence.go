@@ -131,7 +131,7 @@ func (c *Cluster) Fence(ctx context.Context) (last uint64, _ error) {
 		ctx, cancel := context.WithTimeout(ctx, retryTimeout)
 		defer cancel()
 		txn := c.client.Keys().BeginWith(keyclient.Terms{})
-		txn.Replace([]byte(receipt.Prefix+"fence"), nil)
+		txn.Replace([]byte(fenceKey), nil)
 		last, err = txn.Commit(ctx, false)
 		return err
 	})
@@ -173,3 +173,6 @@ func checkUnfenced(cluster *registration.Cluster) error {
 	}
 	return nil
 }
+
+// fenceKey is deleted by the last commit of a fenced cluster.
+const fenceKey = receipt.Prefix + "fence"

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	stderrors "errors"
@@ -233,6 +234,9 @@ func (f *following) add(ctx context.Context, b *watch.Batch) error {
 			Type: cdcpb.Event_COMMITTED, OpType: cdcpb.Event_Row_PUT, StartTs: change.StartTS, CommitTs: change.CommitTS,
 			Key: change.Key, Value: change.Value,
 		}
+		if bytes.HasSuffix(change.Key, []byte(fenceKey)) {
+			f.saveFencedSettings(ctx)
+		}
 		if change.Deleted {
 			row.OpType = cdcpb.Event_Row_DELETE
 		}
@@ -335,8 +339,29 @@ func (f *following) tend(ctx context.Context) error {
 	if err := f.check(ctx, f.log.m); stderrors.As(err, new(otherDataError)) {
 		return err
 	}
-	if now, err := f.readSettings(ctx); err == nil {
-		f.settings, _ = now.replace(ctx, f.log.m.place, f.settings)
-	}
+	_ = f.keepSettings(ctx)
 	return nil
+}
+
+// keepSettings saves the cluster's settings if they have changed.
+func (f *following) keepSettings(ctx context.Context) error {
+	now, err := f.readSettings(ctx)
+	if err == nil {
+		f.settings, err = now.replace(ctx, f.log.m.place, f.settings)
+	}
+	return err
+}
+
+// saveFencedSettings precedes the chunk with a fence. A standby is promoted as soon as it has that chunk, and
+// a certificate that was revoked just before would work there. The chunk does not wait without a limit: its
+// commits must be saved also when the schedulers are lost.
+func (f *following) saveFencedSettings(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
+	defer cancel()
+	for err := f.keepSettings(ctx); err != nil; err = f.keepSettings(ctx) {
+		if !wait.Sleep(ctx, time.Second) {
+			f.Warn("the settings at the fence cannot be saved, so check the standby's grants: " + err.Error())
+			return
+		}
+	}
 }

@@ -3,8 +3,8 @@ package backup
 import (
 	"context"
 	stderrors "errors"
-	"fmt"
-	"io/fs"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -31,19 +31,27 @@ type Promotion struct {
 	Moment uint64 `json:"moment"`
 	// Reverted is set if this run has reverted an unfinished round.
 	Reverted bool `json:"reverted"`
+	// Consumers cannot continue, because their positions are timestamps of the source.
+	Consumers []InheritedConsumer `json:"lost_consumers"`
+}
+
+// InheritedConsumer names a consumer of the source.
+type InheritedConsumer struct {
+	Keyspace string `json:"keyspace"`
+	Name     string `json:"name"`
 }
 
 // placeTimeout is how long a promotion waits for the first answer of the place.
 const placeTimeout = 4 * time.Second
 
-// promoting is a promotion in progress. Its upstream is nil if the place is gone.
+// promoting is a promotion in progress. Its upstream is nil if it reads no place.
 type promoting struct {
 	standby
 	atLeast  uint64
 	reverted bool
 }
 
-// Promote ends a standby: it replays what the place still has, reverts an unfinished round, and lifts the
+// Promote ends a standby: it replays all that the place has, reverts an unfinished round, and lifts the
 // fence. After an error or an interruption, it may be called again.
 func Promote(ctx context.Context, c *Cluster, o PromoteOptions) (Promotion, error) {
 	f, err := c.pd.Fence(ctx)
@@ -63,7 +71,11 @@ func Promote(ctx context.Context, c *Cluster, o PromoteOptions) (Promotion, erro
 	if err == nil {
 		err = c.openFence(ctx, api.ChangeFence{To: api.Promoted, Epoch: p.record.Epoch})
 	}
-	return Promotion{Source: p.record.Source.Cluster, Moment: p.record.Progress.Applied, Reverted: p.reverted}, err
+	done := Promotion{Source: p.record.Source.Cluster, Moment: p.record.Progress.Applied, Reverted: p.reverted}
+	if err == nil && f.State != api.Promoted { // later, the names may belong to new consumers
+		done.Consumers = p.inheritedConsumers(ctx)
+	}
+	return done, err
 }
 
 // prepare gives the standby its final state. The follower continues until the place and the moment are
@@ -77,24 +89,16 @@ func (p *promoting) prepare(ctx context.Context, open func(string) (*storage.Pla
 	if err := p.awaitMoment(ctx); err != nil {
 		return errors.Annotate(err, "nothing is changed")
 	}
-	claim := api.ChangeFence{To: api.Promoting}
-	err := p.holdFence(ctx, claim, p.finish)
-	if p.from != nil && ctx.Err() == nil && isOfPlace(err) {
-		p.Warn(err.Error() + "; the promotion continues without the bucket")
-		p.from = nil
-		err = p.holdFence(ctx, claim, p.finish) // a new epoch excludes delayed commits of the failed round
+	err := p.holdFence(ctx, api.ChangeFence{To: api.Promoting}, p.finish)
+	if err != nil && p.from != nil {
+		return errors.Annotate(err, "the standby is not promoted: mend the cause and run the command again, or accept the "+
+			"loss of what it has not replayed with --without-bucket")
 	}
 	return errors.Annotate(err, "the standby is not promoted: run the command again")
 }
 
-// isOfPlace reports whether an error is a failure of the place, or of a file in it.
-func isOfPlace(err error) bool {
-	return stderrors.As(err, new(*storage.RequestError)) || stderrors.As(err, new(*DamagedError)) ||
-		stderrors.As(err, new(*fs.PathError))
-}
-
-// openPlace sets from, unless the place is gone or does not answer. It returns the errors that the user can
-// correct, such as a wrong key or wrong credentials.
+// openPlace sets from. A place that is empty or silent is an error too: a lost bucket looks just like a wrong
+// URL or a network fault, and a promotion cannot be undone.
 func (p *promoting) openPlace(ctx context.Context, open func(string) (*storage.Place, error)) error {
 	place, err := open(p.record.Source.URL)
 	if err != nil {
@@ -102,20 +106,18 @@ func (p *promoting) openPlace(ctx context.Context, open func(string) (*storage.P
 	}
 	probe, cancel := context.WithTimeout(ctx, placeTimeout)
 	defer cancel()
-	switch _, err := place.List(probe); {
-	case err == nil:
-	case stderrors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil:
-		p.Warn(fmt.Sprintf("%s does not answer within %s, so later commits in it are lost", place, placeTimeout))
-		return nil
-	case storage.NoBucket(err):
-		p.Warn(err.Error())
-		return nil
-	default:
+	if _, err = place.List(probe); stderrors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+		err = errors.Errorf("%s does not answer within %s", place, placeTimeout)
+	}
+	if err != nil {
 		return err
 	}
 	p.from = &upstream{place: place, cluster: p.record.Source.Cluster}
 	if err := p.from.list(ctx); err != nil {
 		return err
+	}
+	if len(p.from.Generations) == 0 {
+		return errors.Errorf("%s has no backup of cluster %d", place, p.record.Source.Cluster)
 	}
 	return p.from.checkKey(ctx)
 }
@@ -193,18 +195,35 @@ func (p *promoting) replayRest(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if r.obstacle != "" {
+			return errors.Errorf("the replay ends at %s, because %s", form.TimeOf(p.record.Progress.Applied), r.obstacle)
+		}
 		if r.from == nil {
-			if r.obstacle != "" {
-				p.Warn(r.obstacle)
-			}
 			break
 		}
 		if err := p.apply(ctx, r); err != nil {
 			return err
 		}
 	}
-	if err := p.followSettings(ctx); err != nil {
-		p.Warn("the latest grants and revocations are not applied, so check `shoal ctl access`: " + err.Error())
+	return errors.Annotate(p.followSettings(ctx), "the latest grants and revocations cannot be applied")
+}
+
+// inheritedConsumers returns the consumers of the source. It omits the keyspaces that cannot be read, such as
+// disabled ones.
+func (p *promoting) inheritedConsumers(ctx context.Context) []InheritedConsumer {
+	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
+	defer cancel()
+	found := []InheritedConsumer{}
+	for _, keyspace := range append(slices.Sorted(maps.Keys(p.record.Progress.Keyspaces)), "") {
+		client, err := p.openKeys(ctx, keyspace)
+		if err != nil {
+			continue
+		}
+		names, _ := client.ConsumerNames(ctx)
+		client.Close(ctx)
+		for _, name := range names {
+			found = append(found, InheritedConsumer{keyspace, name})
+		}
 	}
-	return nil
+	return found
 }

@@ -36,9 +36,6 @@ func Interrupted(err error) bool {
 	return stderrors.As(err, &failed) || stderrors.Is(err, context.Canceled) || stderrors.Is(err, context.DeadlineExceeded)
 }
 
-// NoBucket reports whether the object store has answered that the bucket does not exist.
-func NoBucket(err error) bool { return answerOf(err).Code == minio.NoSuchBucket }
-
 // finalError is a reason that no further attempt changes.
 type finalError string
 

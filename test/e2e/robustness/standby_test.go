@@ -297,7 +297,7 @@ func (d *standbyDrill) destroyAndPromote(stopTransfers func()) {
 	require.Eventually(t, func() bool { return d.standby.fence().State != api.Following }, time.Minute, time.Millisecond)
 	interrupted.Kill()
 	var done struct{ Moment uint64 }
-	d.standby.ctl(&done, "promote", "--crypter.key-file", d.key)
+	d.standby.ctl(&done, "promote", "--without-bucket")
 	require.Equal(t, last.Applied, done.Moment)
 	zombie.Resume()
 	require.Eventually(t, func() bool { return strings.Contains(zombie.Output(), "does nothing any more") }, time.Minute,
