@@ -10,9 +10,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.opentelemetry.io/otel/attribute"
+
 	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/client/tracing"
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/internal/waitline"
@@ -163,22 +166,17 @@ const (
 // After nil the writes are durable. After [ErrUndetermined] they may be applied, now or later. After any
 // other error, none was or will be applied. Update returns fn's own error unchanged. If ctx ends while a
 // commit is on its way, Update takes up to a second more to learn the outcome.
-func (db *DB) Update(ctx context.Context, fn func(tx *Tx) error) error {
+func (db *DB) Update(ctx context.Context, fn func(tx *Tx) error) (err error) {
+	ctx, span := tracing.Start(ctx, "shoal.update")
+	defer endSpan(span, &err)
 	held := updateTurn{db: db, store: db.kv.NewStoreTurn()}
 	var previous error
 	defer held.release(ctx)
 	began, pauses := time.Now(), wait.Backoff{First: firstPause, Longest: longestPause}
 	for attempt := 1; ; attempt++ {
 		tx := &Tx{db: db, ctx: ctx, txn: db.kv.Keys().Begin(), turn: &held, attempt: attempt}
-		report := db.observe(ctx, attempt)
-		if err := tx.run(fn); err != nil {
-			report(err)
-			return afterRetries(ctx, err, previous)
-		}
-		ts, err := tx.commit()
-		held.noteCommit(tx, err)
-		report(db.public(ctx, err))
-		if err == nil {
+		ts, result, err := tx.try(fn)
+		if result == nil {
 			held.release(ctx) // the functions may be slow, or use the same keys
 			for _, fn := range tx.onCommit {
 				fn(ts)
@@ -186,13 +184,33 @@ func (db *DB) Update(ctx context.Context, fn func(tx *Tx) error) error {
 			return nil
 		}
 		if !errcode.RolledBack(err) {
-			return afterRetries(ctx, db.public(ctx, err), previous)
+			return afterRetries(ctx, result, previous)
 		}
 		if time.Since(began) > retryFor || !awaitRetry(ctx, &held, err, &pauses) {
 			return afterRetries(ctx, db.public(ctx, err), previous)
 		}
 		previous = err
 	}
+}
+
+// try makes one attempt of an Update. result is the error of fn or of the commit, as the caller sees it.
+// ofCommit is the commit's error as the packages below have returned it.
+func (tx *Tx) try(fn func(*Tx) error) (ts Timestamp, result, ofCommit error) {
+	db, call := tx.db, tx.ctx
+	report := db.observe(call, tx.attempt)
+	var span tracing.Span
+	tx.ctx, span = tracing.Start(call, "shoal.attempt")
+	span.Set(attribute.Int("shoal.attempt", tx.attempt))
+	defer endSpan(span, &result)
+	if result = tx.run(fn); result == nil {
+		_, commit := tracing.Start(tx.ctx, "shoal.commit")
+		ts, ofCommit = tx.commit()
+		tx.turn.noteCommit(tx, ofCommit)
+		result = db.public(call, ofCommit)
+		endSpan(commit, &result)
+	}
+	report(result)
+	return ts, result, ofCommit
 }
 
 // Attempt describes one run of the function of an Update, together with its commit.

@@ -16,6 +16,9 @@
 // A call repeats its requests through the failures of stores and schedulers until its context ends, so give
 // each context a deadline. The package has no global state, and logs nothing.
 //
+// If the context of a transaction or a read has an OpenTelemetry span that is being recorded, the call adds
+// spans to that trace. [WithTag] names calls for the cluster's administrators.
+//
 // # Limits
 //
 // A call above a limit fails with [ErrTooLarge] or [ErrTooOld], and writes nothing.

@@ -21,7 +21,7 @@ var (
 	// its earlier run has committed. [DB.DeleteRange] runs many transactions, and its error is about the last.
 	ErrUndetermined = errors.New("shoal: the outcome of the commit is unknown")
 	// ErrConflict means that other transactions have changed or locked a key until the time was over.
-	// [Error.Key] is that key.
+	// [Error.Key] is that key, and [Error.Range] the range in which the transaction has read it.
 	ErrConflict = errors.New("shoal: conflict")
 	// ErrUnavailable means that the cluster has not served the call in time.
 	ErrUnavailable = errors.New("shoal: the cluster is unavailable")
@@ -63,6 +63,8 @@ var (
 type Error struct {
 	// Key is the contended key of an [ErrConflict], and otherwise nil.
 	Key []byte
+	// Range is nil unless the transaction has read that key in a scan. It is the part that the scan has passed.
+	Range *Range
 
 	text   string
 	causes []error
@@ -93,7 +95,10 @@ func public(ctx context.Context, err error) error {
 	if _, converted := err.(*Error); converted || err == nil {
 		return err
 	}
-	e := &Error{Key: contendedKey(err), text: strings.ReplaceAll(err.Error(), pdapi.FlagHint, "")}
+	e := &Error{text: strings.ReplaceAll(err.Error(), pdapi.FlagHint, "")}
+	if below, ok := errors.AsType[*errcode.Error](err); ok {
+		e.Key, e.Range = below.Key, (*Range)(below.Range)
+	}
 	if errcode.Of(err) == errcode.KeyMode {
 		e.text += " (Options.Keyspace)"
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/client/tracing"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 
@@ -124,6 +125,8 @@ func (db *DB) scanPresent(ctx context.Context, r Range, o scanOptions) (rows []k
 	if len(parts) == 0 || len(parts) > 1 && !o.limited || o.limited && o.limit <= 0 {
 		return nil, false, nil
 	}
+	ctx, span := tracing.Start(ctx, "shoal.scan")
+	defer endSpan(span, &err)
 	rows, ok, err = db.kv.Keys().ScanPresent(ctx, o.query(parts[0], 0))
 	return rows, ok && (len(parts) == 1 || len(rows) == o.limit), err
 }

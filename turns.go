@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/client/tracing"
 	"github.com/shoal-kv/shoal/internal/waitline"
 )
 
@@ -79,6 +80,8 @@ func (t *updateTurn) take(ctx context.Context, key []byte) {
 	if !t.isFor(key) {
 		t.release(ctx)
 	}
+	_, span := tracing.Start(ctx, "shoal.turn")
+	defer span.End()
 	limited, cancel := context.WithTimeout(ctx, turnTimeout)
 	defer cancel()
 	if t.db.hot.has(key) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/client/tracing"
 )
 
 // A ViewOption selects the snapshot that [DB.View] reads.
@@ -37,7 +38,9 @@ func Hold() ViewOption { return func(o *viewOptions) { o.hold = true } }
 // View runs fn once, in a transaction that only reads. It reads one snapshot, which has all commits that were
 // acknowledged before the call, unless an option selects another one. It has no conflicts, and no limit on
 // how much it reads. View returns fn's error, or else the error of a read that has failed.
-func (db *DB) View(ctx context.Context, fn func(tx *Tx) error, options ...ViewOption) error {
+func (db *DB) View(ctx context.Context, fn func(tx *Tx) error, options ...ViewOption) (err error) {
+	ctx, span := tracing.Start(ctx, "shoal.view")
+	defer endSpan(span, &err)
 	snapshot, hold, err := db.snapshot(ctx, options)
 	if err != nil {
 		return db.public(ctx, err)
@@ -87,7 +90,9 @@ func (db *DB) snapshot(ctx context.Context, options []ViewOption) (_ keyclient.S
 
 // Get returns the present value of a key, or [ErrNotFound]. It is as consistent as a [DB.View], and usually
 // needs one round trip instead of two.
-func (db *DB) Get(ctx context.Context, key []byte) ([]byte, error) {
+func (db *DB) Get(ctx context.Context, key []byte) (_ []byte, err error) {
+	ctx, span := tracing.Start(ctx, "shoal.get")
+	defer endSpan(span, &err)
 	if err := cmp.Or(checkKey(key), db.checkUsable(ctx)); err != nil {
 		return nil, err
 	}

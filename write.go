@@ -9,6 +9,7 @@ import (
 	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/lease"
+	"github.com/shoal-kv/shoal/client/tracing"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
@@ -171,6 +172,8 @@ func (db *DB) Delete(ctx context.Context, key []byte) error {
 // written meanwhile may remain. An error describes only the last transaction. Call it again to delete the
 // rest.
 func (db *DB) DeleteRange(ctx context.Context, r Range) (deleted int, err error) {
+	ctx, span := tracing.Start(ctx, "shoal.delete_range")
+	defer endSpan(span, &err)
 	if err := checkBounded(r); err != nil {
 		return 0, err
 	}
@@ -189,6 +192,8 @@ func (db *DB) DeleteRange(ctx context.Context, r Range) (deleted int, err error)
 // running TTL keeps it, and any other key gets ttl, as with [WithTTL]. Once the TTL is over, the counter
 // begins at 0 again. Unlike [Tx.Add], it reads the key, so the calls for one key run one after the other.
 func (db *DB) AddWithTTL(ctx context.Context, key []byte, n int64, ttl time.Duration) (sum int64, err error) {
+	ctx, span := tracing.Start(ctx, "shoal.add_with_ttl")
+	defer endSpan(span, &err)
 	if err := lease.CheckTTL(ttl); err != nil {
 		return 0, errorf(ErrInvalid, "%v", err)
 	}

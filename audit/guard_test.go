@@ -114,6 +114,11 @@ func TestKeysAreHidden(t *testing.T) {
 		string(hiddenInPieces([]byte(withKeys), 1000)))
 }
 
+func TestTagsAreHidden(t *testing.T) {
+	const tags = `{"tags": [{"tag": "acme", "reads": 1}], "contended": [{"tags": ["acme"], "winner_tags": ["acme"]}]}`
+	require.JSONEq(t, strings.ReplaceAll(tags, "acme", ""), string(hiddenInPieces([]byte(tags), 1000)))
+}
+
 // The result does not depend on how an answer is divided among writes, and JSON stays JSON.
 func FuzzHiding(f *testing.F) {
 	f.Add([]byte(withKeys), uint8(0))

@@ -25,6 +25,9 @@ func isKey(name string) bool {
 	}, name)
 }
 
+// isTag reports whether a field with this name has tags of transactions, which may name a tenant's customers.
+func isTag(name string) bool { return name == "tag" || name == "tags" || name == "winner_tags" }
+
 // isSecret reports whether a field with this name has a secret or a user's value, which no record may have.
 func isSecret(name string) bool {
 	return slices.Contains([]string{"value", "payload", "password", "hashedpassword", "secret", "token"},
@@ -134,10 +137,12 @@ func (w *hidingWriter) Write(b []byte) (int, error) {
 var protoText = regexp.MustCompile(`:\\"(?:[^\\"]|\\\\(?:\\["\\])?|\\u)*(?:\\")?`)
 
 // hidden returns a string as a monitor sees it. A key becomes question marks in its own encoding, so that
-// programs can still decode the answer. The empty key, which ends the key space, stays.
+// programs can still decode the answer. The empty key, which ends the key space, stays. A tag becomes empty.
 func hidden(field string, quoted []byte) []byte {
 	content := quoted[1 : len(quoted)-1]
 	switch {
+	case isTag(field):
+		return []byte(`""`)
 	case len(content) > 0 && isKey(field):
 		if _, err := hex.AppendDecode(nil, content); err == nil {
 			return []byte(`"3F3F"`) // valid as base64 too, which may consist of the same digits

@@ -43,5 +43,6 @@
 // with a CheckLeader without terms (kv/closed/demand.go).
 // The requests for leases name themselves in Context.RequestSource (proto/receipt), and so do those of a
 // fence's holder (proto/registration). A standby adds a timestamp to the answers of Tso (scheduler/api).
+// A request may have a tag in Context.ResourceGroupTag (proto/tag), and a trace's ID in Context.TraceId.
 // Package proto/feature decides which formats a cluster of mixed releases may use.
 package proto

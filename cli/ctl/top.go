@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/jedib0t/go-pretty/v6/table"
@@ -29,15 +30,16 @@ const (
 	byKeyspace = "keyspace"
 	byName     = "name"
 	byPrefix   = "prefix"
+	byTag      = "tag"
 )
 
 func topCommand(opts *options) *cobra.Command {
 	t := top{options: opts, interval: 2 * time.Second, limit: 16}
 	cmd := &cobra.Command{
 		Use:   "top",
-		Short: "Show who uses the cluster now: keyspaces, clients or prefixes of keys, the busiest first",
-		Long: `Show who uses the cluster now: keyspaces, clients or prefixes of keys, the busiest
-first.
+		Short: "Show who uses the cluster now: keyspaces, clients, tags or prefixes of keys, the busiest first",
+		Long: `Show who uses the cluster now: keyspaces, clients, tags or prefixes of keys, the
+busiest first.
 
 On a terminal, the table is updated until Ctrl-C. Otherwise the command measures for
 one --interval and ends.
@@ -47,18 +49,22 @@ address. Prefixes come from a sample of the latest requests; they are as long as
 they can be while few of them have most of the load. Without --by, the lines are
 keyspaces if the cluster has any, otherwise clients with TLS, and prefixes without.
 
+A tag is a name that a program gives to its transactions. Each store counts at least
+its 512 busiest tags.
+
 The column "processors" is how many processors of all stores are busy with these
 requests. It is an estimate: the measured time for reading, and fixed times for each
 request and for each of its bytes.`,
 		Example: `  shoal ctl top
   shoal ctl top --by name
+  shoal ctl top --by tag
   shoal ctl top --by prefix --interval 10s --once
   shoal ctl top -o json`,
 		Args: cobra.NoArgs, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error { return t.run(cmd) },
 	}
 	f := cmd.Flags()
-	f.StringVar(&t.by, "by", "", "`what` the lines are: keyspace, name or prefix")
+	f.StringVar(&t.by, "by", "", "`what` the lines are: keyspace, name, prefix or tag")
 	f.DurationVar(&t.interval, "interval", t.interval, "`time` between two updates")
 	f.IntVar(&t.limit, "limit", t.limit, "`number` of lines to show")
 	f.BoolVar(&t.once, "once", false, "end after the first table, also on a terminal")
@@ -67,8 +73,8 @@ request and for each of its bytes.`,
 
 func (t *top) run(cmd *cobra.Command) error {
 	switch {
-	case t.by != "" && t.by != byKeyspace && t.by != byName && t.by != byPrefix:
-		return errors.Errorf("--by is %q; it must be keyspace, name or prefix", t.by)
+	case !slices.Contains([]string{"", byKeyspace, byName, byPrefix, byTag}, t.by):
+		return errors.Errorf("--by is %q; it must be keyspace, name, prefix or tag", t.by)
 	case t.interval < 100*time.Millisecond:
 		return errors.Errorf("--interval is %v; it must be at least 100ms", t.interval)
 	case t.limit < 1:
@@ -147,6 +153,9 @@ func (t *top) watch(ctx context.Context, m *usageMeasurement, out io.Writer) err
 
 // show prints the usage of an interval.
 func (t *top) show(out io.Writer, used usageBetween) error {
+	if t.by == byTag && used.hidesTags() {
+		return errors.New("--by tag needs a certificate with the right admin")
+	}
 	lines := used.lines(t.by)
 	answer := shownTop{By: t.by, Seconds: used.seconds(), Lines: lines, Silent: used.silent}
 	if t.output == asJSON {

@@ -40,6 +40,7 @@ type storeUsage struct {
 	seconds float64
 	clients []usage.Total
 	samples []usage.Sample
+	tags    []usage.TagTotal
 }
 
 // next returns the usage since the last call. It fails if no store answers.
@@ -125,7 +126,7 @@ func since(before, after usage.Report) storeUsage {
 	for _, c := range before.Clients {
 		totals[c.Client] = c.Amount
 	}
-	used := storeUsage{seconds: max(after.Seconds-before.Seconds, 1e-3)}
+	used := storeUsage{seconds: max(after.Seconds-before.Seconds, 1e-3), tags: tagsSince(before.Tags, after.Tags)}
 	for _, c := range after.Clients {
 		if c.Amount = c.Since(totals[c.Client]); c.Amount != (usage.Amount{}) {
 			used.clients = append(used.clients, c)
@@ -148,7 +149,7 @@ type shownTop struct {
 	Silent []string `json:"silent_stores"`
 }
 
-// topLine is the usage of a keyspace, a client or a prefix of keys.
+// topLine is the usage of a keyspace, a client, a tag or a prefix of keys.
 type topLine struct {
 	topOwner
 	// Processors is how many processors of all stores are busy with the requests, as an estimate. Share is the
@@ -175,6 +176,7 @@ type topOwner struct {
 	Keyspace string `json:"keyspace"`
 	Name     string `json:"name"`
 	Prefix   string `json:"prefix"`
+	Tag      string `json:"tag,omitempty"`
 }
 
 // seconds is the longest time that a store has measured.
@@ -185,7 +187,7 @@ func (u *usageBetween) seconds() (longest float64) {
 	return longest
 }
 
-// lines adds up the usage by keyspace, client or prefix, and returns the line with the highest load first.
+// lines adds up the usage by one of the values of --by, and returns the line with the highest load first.
 func (u *usageBetween) lines(by string) []topLine {
 	sums, whole := make(map[topOwner]*topLine), 0.0
 	add := func(owner topOwner, a usage.Amount, seconds float64) {
@@ -202,9 +204,12 @@ func (u *usageBetween) lines(by string) []topLine {
 		l.add(&used)
 		whole += used.Processors
 	}
-	if by == byPrefix {
+	switch by {
+	case byPrefix:
 		u.addPrefixes(add)
-	} else {
+	case byTag:
+		u.addTags(add)
+	default:
 		for _, s := range u.stores {
 			for _, c := range s.clients {
 				add(u.owner(by, c.Client), c.Amount, s.seconds)
@@ -218,7 +223,7 @@ func (u *usageBetween) lines(by string) []topLine {
 	}
 	slices.SortFunc(lines, func(a, b topLine) int {
 		return cmp.Or(cmp.Compare(b.Processors, a.Processors), cmp.Compare(a.Keyspace, b.Keyspace),
-			cmp.Compare(a.Name, b.Name), cmp.Compare(a.Prefix, b.Prefix))
+			cmp.Compare(a.Name, b.Name), cmp.Compare(a.Prefix, b.Prefix), cmp.Compare(a.Tag, b.Tag))
 	})
 	return lines
 }
@@ -273,7 +278,11 @@ func (u *usageBetween) addPrefixes(add func(owner topOwner, a usage.Amount, seco
 
 // topRows shows the first lines, and adds up the others.
 func topRows(t table.Writer, by string, lines []topLine, limit int) {
-	head(t, "keyspace", "client", "keys that begin with", "share>", "processors>", "reads>", "read>", "writes>", "written>")
+	who := "client"
+	if by == byTag {
+		who = "tag"
+	}
+	head(t, "keyspace", who, "keys that begin with", "share>", "processors>", "reads>", "read>", "writes>", "written>")
 	row := func(keyspace, client, prefix string, l *topLine) {
 		t.AppendRow(table.Row{
 			keyspace, client, prefix, fmt.Sprintf("%.0f %%", 100*l.Share), fmt.Sprintf("%.2f", l.Processors),
@@ -289,11 +298,15 @@ func topRows(t table.Writer, by string, lines []topLine, limit int) {
 		if by == byPrefix && l.Prefix == "" {
 			l.Prefix = "(various)"
 		}
-		row(l.Keyspace, cut(l.Name, longestClient), l.Prefix, &l)
+		name := cut(l.Name, longestClient)
+		if by == byTag {
+			name = cmp.Or(l.Tag, "(no tag)")
+		}
+		row(l.Keyspace, name, l.Prefix, &l)
 	}
 	if n := len(lines) - limit; n > 0 {
 		text := fmt.Sprintf("(%d others)", n)
-		names := map[string][3]string{byKeyspace: {text}, byName: {1: text}, byPrefix: {2: text}}[by]
+		names := map[string][3]string{byKeyspace: {text}, byName: {1: text}, byTag: {1: text}, byPrefix: {2: text}}[by]
 		row(names[0], names[1], names[2], &others)
 	}
 }

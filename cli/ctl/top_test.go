@@ -103,6 +103,21 @@ func TestTop(t *testing.T) {
 	require.InDelta(t, 20, answer.Lines[0].Reads, 0.1)
 }
 
+func TestTopByTag(t *testing.T) {
+	withTag := func(name string) string {
+		return usedCluster{registration.KeyspaceData, []func(n int) *usage.Report{func(n int) *usage.Report {
+			r := growing(usage.Client{Keyspace: 1})(n)
+			part := usage.Amount{Reads: 80 * uint64(n), ReadTime: time.Duration(n) * 800 * time.Millisecond}
+			r.Tags = []usage.TagTotal{{Tag: usage.Tag{Name: name, Keyspace: 1}, Amount: part}}
+			return r
+		}}}.start(t)
+	}
+	out := ctl(t, "--pd", withTag("checkout"), "top", "--interval", "100ms", "--by", "tag")
+	require.Regexp(t, `(?s)KEYSPACE │ TAG .*shop +│ checkout │ +80 % .* 8.0/s .*shop +│ \(no tag\) │ +20 % .* 2.0/s`, out)
+	_, err := run(t, "--pd", withTag(""), "top", "--interval", "100ms", "--by", "tag")
+	require.ErrorContains(t, err, "the right admin")
+}
+
 func TestTopWithoutAnswer(t *testing.T) {
 	idle := func(n int) *usage.Report { return &usage.Report{Seconds: 2 * float64(n)} }
 	refuses := func(int) *usage.Report { return nil }
@@ -112,7 +127,7 @@ func TestTopWithoutAnswer(t *testing.T) {
 	}{
 		{idle, "", "no client has sent a request for 2s\n"},
 		{idle, "--by keyspace", "the cluster has no keyspaces; --by name and --by prefix show who uses it"},
-		{idle, "--by user", `--by is "user"; it must be keyspace, name or prefix`},
+		{idle, "--by user", `--by is "user"; it must be keyspace, name, prefix or tag`},
 		{idle, "--interval 1ms", "--interval is 1ms; it must be at least 100ms"},
 		{idle, "--limit 0", "--limit is 0; it must be at least 1"},
 		{refuses, "", "store 1: permission denied"},

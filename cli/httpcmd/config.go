@@ -30,7 +30,10 @@ type Config struct {
 	RateLimit int `toml:"rate-limit"`
 	// Drain is how long the gateway continues to serve after SIGTERM while /health fails, so that a load
 	// balancer can send new requests elsewhere.
-	Drain    config.Duration `toml:"drain"`
+	Drain config.Duration `toml:"drain"`
+	// OTLPEndpoint is the URL of an OpenTelemetry collector's port for gRPC, such as http://127.0.0.1:4317. The
+	// gateway sends it a span for each request with a sampled traceparent. Empty means no spans.
+	OTLPEndpoint string `toml:"otlp-endpoint"`
 	Log      log.Config      `toml:"log"`
 	Security Security        `toml:"security"`
 }
@@ -68,6 +71,7 @@ func (c *Config) flags(f *pflag.FlagSet) {
 	f.StringVar(&c.PD, "pd", c.PD, "`host:port` of the scheduler; several separated by commas; also by SHOAL_PD")
 	f.IntVar(&c.RateLimit, "rate-limit", c.RateLimit, "`number` of requests a second for each caller; 0 means no limit")
 	f.DurationVar(&c.Drain.Duration, "drain", c.Drain.Duration, "how long to serve after SIGTERM, while /health fails")
+	f.StringVar(&c.OTLPEndpoint, "otlp-endpoint", c.OTLPEndpoint, "`URL` of an OpenTelemetry collector for spans, over gRPC")
 	c.Security.Flags(f, "gateway")
 	f.StringVar(&s.HTTPCertPath, "http-cert", s.HTTPCertPath, "`file` with another certificate to show to clients")
 	f.StringVar(&s.HTTPKeyPath, "http-key", s.HTTPKeyPath, "`file` with the key of --http-cert")
@@ -101,6 +105,12 @@ func (c *Config) validate(p *config.Problems) {
 	}
 	if c.Drain.Duration < 0 || c.Drain.Duration > time.Hour {
 		p.Addf("drain is %v; it must be between 0s and 1h0m0s", c.Drain.Duration)
+	}
+	if c.OTLPEndpoint != "" {
+		u, err := url.Parse(c.OTLPEndpoint)
+		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Port() == "" || u.User != nil {
+			p.Addf("otlp-endpoint must be http://HOST:PORT or https://HOST:PORT, with a collector's port for gRPC")
+		}
 	}
 	p.Add(s.Files().Check("security.cacert-path", "security.cert-path", "security.key-path"))
 	if s.HTTPCertPath != "" || s.HTTPKeyPath != "" {

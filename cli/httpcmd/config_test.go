@@ -23,6 +23,7 @@ func TestConfiguration(t *testing.T) {
 	for flag, want := range map[string]string{
 		"--cors-origins=*": "one site", "--cors-origins=https://a.example/": "one site", "--rate-limit=-1": "rate-limit is -1",
 		"--http-cert=none.pem": "http-cert-path", "--pd=here": "must be host:port",
+		"--otlp-endpoint=collector:4317": "must be http://HOST:PORT", "--otlp-endpoint=http://collector": "port for gRPC",
 		"--drain=-1s": "between 0s and 1h", "--drain=2562047h47m16s": "between 0s and 1h",
 	} {
 		_, err := parse(flag)

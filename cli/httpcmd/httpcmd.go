@@ -78,6 +78,13 @@ func serve(cfg *Config, next *daemon.NextStart) error {
 	if err := daemon.Announce(logger.Logger, "gateway", cfg, DefaultConfig()); err != nil {
 		return err
 	}
+	if cfg.OTLPEndpoint != "" {
+		stop, err := exportSpans(cfg.OTLPEndpoint, logger.Logger)
+		if err != nil {
+			return err
+		}
+		defer stop()
+	}
 	o := cfg.options()
 	o.Logger, o.Registry = logger.Logger, daemon.NewRegistry(logger.Metric(), next.Metric())
 	// A request that is cut off at the end may still wait for the outcome of its commit.

@@ -259,11 +259,24 @@ func (x *committer) refusal(call *Call, e *kvrpcpb.KeyError) error {
 }
 
 func (x *committer) conflict(full []byte) error {
-	key := x.user(full)
-	return &errcode.Error{
-		Code: errcode.Conflict, Key: key, RolledBack: true,
-		Text: fmt.Sprintf("another transaction has changed or locked %.100q, and nothing was written", userdata.Key(key)),
+	e := &errcode.Error{Code: errcode.Conflict, Key: x.user(full), RolledBack: true}
+	if i := slices.IndexFunc(x.Ranges, func(r keyrange.Range) bool { return r.Contains(full) }); i >= 0 {
+		e.Range = &keyrange.Range{Start: x.user(x.Ranges[i].Start), End: x.user(x.Ranges[i].End)}
 	}
+	e.Text = DescribeConflict(e)
+	return e
+}
+
+// DescribeConflict returns the sentence for the key and the range of a conflict.
+func DescribeConflict(e *errcode.Error) string {
+	where := ""
+	if r := e.Range; r != nil && len(r.End) > 0 {
+		where = fmt.Sprintf(" in the scanned range from %.100q to %.100q", userdata.Key(r.Start), userdata.Key(r.End))
+	} else if r != nil {
+		where = fmt.Sprintf(" in the scanned range from %.100q on", userdata.Key(r.Start))
+	}
+	const text = "another transaction has changed or locked %.100q%s, and nothing was written"
+	return fmt.Sprintf(text, userdata.Key(e.Key), where)
 }
 
 func rolledBack(why string) error {

@@ -7,6 +7,7 @@
 //
 //	regions.go    the routes to regions, which region_cache.go keeps
 //	operation.go  retries after errors of regions and stores
+//	origin.go     what requests tell the stores about their caller
 //	inquiry.go    the questions to other replicas while a store is silent
 //	read.go       gets of a snapshot
 //	scan.go       its scans
@@ -179,16 +180,3 @@ func (c *Client) fullRange(user keyrange.Range) keyrange.Range {
 
 // user is the inverse of full.
 func (c *Client) user(full []byte) []byte { return full[min(len(full), len(c.all.Start)):] }
-
-type sourceKey struct{}
-
-// WithSource returns a context whose requests name a source of package receipt.
-func WithSource(ctx context.Context, source string) context.Context {
-	return context.WithValue(ctx, sourceKey{}, source)
-}
-
-// Source returns the argument of WithSource, or an empty string.
-func Source(ctx context.Context) string {
-	source, _ := ctx.Value(sourceKey{}).(string)
-	return source
-}

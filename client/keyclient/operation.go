@@ -142,8 +142,8 @@ func (o *operation) routeOf(key []byte) (*route, error) {
 
 // target returns the Context of the next request to a region. The caller must not change it.
 func (o *operation) target(r *route) *kvrpcpb.Context {
-	to, source := &r.contexts[r.leader.Load()], Source(o.ctx)
-	if !o.stale && o.option == 0 && len(o.passed) == 0 && source == "" {
+	to, origin := &r.contexts[r.leader.Load()], OriginOf(o.ctx)
+	if !o.stale && o.option == 0 && len(o.passed) == 0 && origin.IsZero() {
 		return to
 	}
 	if o.stale && o.failures == 0 {
@@ -152,8 +152,8 @@ func (o *operation) target(r *route) *kvrpcpb.Context {
 		to = &r.contexts[(int(r.leader.Load())+o.failures-1)%len(r.contexts)]
 	}
 	special := *to
-	special.StaleRead, special.ResolvedLocks, special.RequestSource = o.stale, o.passed, source
-	special.TxnSource = o.option
+	special.StaleRead, special.ResolvedLocks, special.RequestSource = o.stale, o.passed, origin.Source
+	special.TxnSource, special.ResourceGroupTag, special.TraceId = o.option, origin.Tag, origin.TraceID
 	return &special
 }
 

@@ -5,14 +5,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/keyrange"
-	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
@@ -197,18 +195,18 @@ func (r *Request) commitError(err error) error {
 	if !ok || conflict.Code != errcode.Conflict {
 		return err
 	}
-	const advice = "and nothing was written: run the transaction again from its first read"
+	const advice = ": run the transaction again from its first read"
 	key := conflict.Key
 	if IsReceipt(key) {
-		return errcode.Errorf(errcode.Changed, "another transaction has changed a lease, a TTL or a consumer of this transaction, "+advice)
+		return errcode.Errorf(errcode.Changed, "another transaction has changed a lease, a TTL or a consumer of this transaction, "+
+			"and nothing was written"+advice)
 	}
 	inRange := slices.ContainsFunc(r.Transaction.Ranges, func(in keyrange.Range) bool { return in.Contains(key) })
 	isRead := slices.ContainsFunc(r.readKeys(), func(read []byte) bool { return bytes.Equal(read, key) })
 	if !r.Transaction.Exclusive && !inRange && !isRead {
 		return err
 	}
-	text := fmt.Sprintf("another transaction has changed or locked %.100q, "+advice, userdata.Key(key))
-	changed := &Error{Code: errcode.Changed, Text: text}
+	changed := &Error{Code: errcode.Changed, Text: keyclient.DescribeConflict(conflict) + advice}
 	changed.Key, changed.Encoding = shown(key, cmp.Or(r.ShowValues, form.Text))
 	return changed
 }

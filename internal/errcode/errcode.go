@@ -9,6 +9,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 
 // Code is the kind of an error. The numbers below Conflict are on the wire.
@@ -115,6 +117,8 @@ type Error struct {
 	Text string
 	// Key is the contended key of a Conflict.
 	Key []byte
+	// Range is nil unless the transaction has read that key in a range.
+	Range *keyrange.Range
 	// RolledBack is set if a transaction has written nothing and never will, and may succeed if it begins again.
 	RolledBack bool
 	// Cause may be nil.

@@ -64,6 +64,7 @@ func (s *Server) prepare(ctx context.Context, r *received, refusal error, alone 
 		return
 	}
 	t.Client.Rights = q.Rights
+	s.contention.writers.note(r)
 	if r.admitted = admitted; admitted.NeedsRegion {
 		later := q // only this copy is on the heap
 		t.CheckRegion = func(region *metapb.Region) error { return s.gate.CheckRegion(&later, region) }

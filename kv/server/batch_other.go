@@ -166,8 +166,9 @@ func (st *stream) addAnswers(tasks []*request.Task) {
 			t.Result.Response = nil
 			page.Free()
 		}
+		size := len(st.answers.responses) - before
+		st.server.countTagged(r, size, len(tasks))
 		if !methods[r.of].writes {
-			size := len(st.answers.responses) - before
 			read += size
 			r.admitted.Reads.Take(size)
 		}

@@ -6,9 +6,11 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/atomicpb"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/proto/tag"
 	"github.com/shoal-kv/shoal/proto/usage"
 )
 
@@ -18,6 +20,8 @@ const trackedKeys = 1024
 // contention counts conflicts and waits by key, for `shoal ctl txn contention` and the dashboard. A request
 // without either does not touch it.
 type contention struct {
+	writers writers
+
 	mu   sync.Mutex
 	keys registration.Contention
 	// queued has, by ticket, how long the transactions in the queues of hot keys have waited so far.
@@ -28,21 +32,53 @@ type contention struct {
 func (c *contention) count(r *received, refused []*kvrpcpb.KeyError) {
 	awaited := r.task.AwaitedKey()
 	if awaited != nil {
-		c.add(r, awaited, registration.ContendedKey{Waits: 1, Waited: r.spent.waited})
+		c.add(r, awaited, registration.ContendedKey{Waits: 1, Waited: r.spent.waited, Winners: tag.Once(c.awaitedTag(r))})
 	}
 	for _, e := range refused {
 		switch {
 		case e.Conflict != nil && e.Conflict.Reason != kvrpcpb.WriteConflict_SelfRolledBack:
-			c.add(r, e.Conflict.Key, registration.ContendedKey{Conflicts: 1})
+			c.addRefusal(r, e.Conflict.Key, e.Conflict.ConflictTs, registration.ContendedKey{Conflicts: 1})
 		case e.Deadlock != nil:
-			c.add(r, e.Deadlock.LockKey, registration.ContendedKey{Conflicts: 1})
+			c.addRefusal(r, e.Deadlock.LockKey, e.Deadlock.LockTs, registration.ContendedKey{Conflicts: 1})
 		case e.Locked != nil && awaited == nil: // the client waits, for a time that the store does not know
-			c.add(r, e.Locked.Key, registration.ContendedKey{Waits: 1})
+			c.addRefusal(r, e.Locked.Key, e.Locked.LockVersion, registration.ContendedKey{Waits: 1})
 		default:
 			continue
 		}
 		return
 	}
+}
+
+// awaitedTag returns the tag of the transaction for whose lock a request has waited; nil if it is unknown.
+func (c *contention) awaitedTag(r *received) []byte {
+	if owner, _ := r.task.WaitedFor(); owner != 0 {
+		return c.writers.tagOf(owner, r)
+	}
+	return nil
+}
+
+// addRefusal is add for a request that another transaction has refused at a key. winner is the start of that
+// transaction. If the request has read the key in a range, the counts are those of the range: the writers
+// that disturb a scan often change another key each.
+func (c *contention) addRefusal(r *received, key []byte, winner uint64, k registration.ContendedKey) {
+	k.Winners = tag.Once(c.writers.tagOf(winner, r))
+	for _, read := range r.task.Uses.Ranges {
+		if (keyrange.Range{Start: read.Start, End: read.End}).Contains(key) {
+			k.Range = new(keyrange.Range)
+			k.Range.Start, _ = r.userKey(read.Start)
+			k.Range.End, _ = r.userKey(read.End)
+			break
+		}
+	}
+	c.add(r, key, k)
+}
+
+// userKey returns the beginning of a key of the request, without the prefix of its keyspace.
+func (r *received) userKey(key []byte) (_ []byte, truncated bool) {
+	if r.keyspaceOf(key) != usage.NoKeyspace {
+		key = keyspace.TrimPrefix(key)
+	}
+	return key[:min(len(key), registration.MaxContendedKey)], len(key) > registration.MaxContendedKey
 }
 
 // countQueued counts a request for the turn at a hot key. One wait may consist of many requests, because each
@@ -90,12 +126,8 @@ func (c *contention) extendWait(ticket uint64, waited time.Duration, continues b
 // add adds counts to a key of a request. A full table keeps its worst quarter, so that many keys with one
 // conflict each cannot displace a hot key.
 func (c *contention) add(r *received, key []byte, k registration.ContendedKey) {
-	k.Keyspace, k.Region = r.keyspaceOf(key), r.task.Target.RegionID
-	if k.Keyspace != usage.NoKeyspace {
-		key = keyspace.TrimPrefix(key)
-	}
-	k.Key = key[:min(len(key), registration.MaxContendedKey)]
-	k.Truncated = len(k.Key) < len(key)
+	k.Keyspace, k.Region, k.Losers = r.keyspaceOf(key), r.task.Target.RegionID, tag.Once(r.tag)
+	k.Key, k.Truncated = r.userKey(key)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.keys.Len() >= trackedKeys {

@@ -58,7 +58,7 @@ func (s *Server) ended(r *received) {
 		s.contention.count(r, refused)
 	}
 	if s.slow.isSlow(took) {
-		s.slow.request(r, s.access.clientOf(r.from), took)
+		s.slow.request(r, s.access.clientOf(r.from), took, s.contention.awaitedTag(r))
 	}
 	if wantsDetails(r.req.GetContext()) {
 		setDetails(r.task.Result.Response, r.details(took))

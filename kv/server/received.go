@@ -14,6 +14,7 @@ import (
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/proto/tag"
 	"github.com/shoal-kv/shoal/proto/usage"
 )
 
@@ -22,6 +23,8 @@ type received struct {
 	of   method
 	req  request.Request
 	task request.Task
+	// tag is empty for most requests. It is set with the task.
+	tag []byte
 	// from is the context of the call or stream, which names the client.
 	from context.Context
 	// woken receives the step with which the task is woken.
@@ -59,7 +62,7 @@ func newReceived(of method, req request.Request) *received {
 func (s *Server) newTask(r *received) *request.Task {
 	s.expect(r.req.GetContext())
 	t := commands.ReuseTask(&s.rules, &r.task, r.req, s.now())
-	t.Owner, t.Wake = r, r.wake
+	t.Owner, t.Wake, r.tag = r, r.wake, tag.Of(r.req.GetContext())
 	return t
 }
 

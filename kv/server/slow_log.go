@@ -8,11 +8,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"go.opentelemetry.io/otel/trace"
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
 
 	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/proto/tag"
 	"github.com/shoal-kv/shoal/proto/usage"
 )
 
@@ -94,8 +97,20 @@ func (l *slowLog) line(of method, regionID uint64, by usage.Client, took time.Du
 	l.logger.Warn("slow request", fields...)
 }
 
-// request logs a request that went through the executor, with all parts of its time that matter.
-func (l *slowLog) request(r *received, by usage.Client, took time.Duration) {
+// withOrigin appends the fields for the tag and the trace of a request.
+func withOrigin(c *kvrpcpb.Context, fields ...zap.Field) []zap.Field {
+	if name := string(tag.Of(c)); name != "" {
+		fields = append(fields, zap.String("tag", name))
+	}
+	if id := c.GetTraceId(); len(id) == len(trace.TraceID{}) {
+		fields = append(fields, zap.String("trace-id", trace.TraceID(id).String()))
+	}
+	return fields
+}
+
+// request logs a request that went through the executor, with all parts of its time that matter. awaitedTag
+// is the tag of the transaction for which it has waited, or nil.
+func (l *slowLog) request(r *received, by usage.Client, took time.Duration, awaitedTag []byte) {
 	by.Keyspace = r.keyspaceOf(r.task.Uses.First())
 	s := &r.spent
 	var fields []zap.Field
@@ -118,18 +133,21 @@ func (l *slowLog) request(r *received, by usage.Client, took time.Duration) {
 	} else if key := r.task.AwaitedKey(); key != nil {
 		fields = append(fields, zap.Stringer("waited for", userdata.Key(key)))
 	}
+	if name := string(awaitedTag); name != "" {
+		fields = append(fields, zap.String("waited for tag", name))
+	}
 	if source := r.req.GetContext().GetRequestSource(); source != "" && !strings.HasSuffix(source, "unknown") {
 		fields = append(fields, zap.String("source", source))
 	}
-	l.line(r.kind(), r.task.Target.RegionID, by, took, cause, fields...)
+	l.line(r.kind(), r.task.Target.RegionID, by, took, cause, withOrigin(r.req.GetContext(), fields...)...)
 }
 
 // queued logs a transaction's whole wait for its turn at a hot key. r is the last request of that wait.
 func (l *slowLog) queued(r *received, by usage.Client, waited time.Duration) {
 	key := r.task.Uses.First()
 	by.Keyspace = r.keyspaceOf(key)
-	l.line(kvQueue, r.task.Target.RegionID, by, waited, "waiting for a hot key",
-		zap.String("waited for", fmt.Sprintf("its turn at %v", userdata.Key(key))))
+	turn := zap.String("waited for", fmt.Sprintf("its turn at %v", userdata.Key(key)))
+	l.line(kvQueue, r.task.Target.RegionID, by, waited, "waiting for a hot key", withOrigin(r.req.GetContext(), turn)...)
 }
 
 // call logs raw reads or writes that the storage has performed together.
@@ -145,5 +163,5 @@ func (l *slowLog) call(c *call, by usage.Client, took time.Duration) {
 			cause = "syncing"
 		}
 	}
-	l.line(c.methods[0], c.from.at.RegionID, by, took, cause, fields...)
+	l.line(c.methods[0], c.from.at.RegionID, by, took, cause, withOrigin(c.from.context, fields...)...)
 }

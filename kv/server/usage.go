@@ -92,5 +92,6 @@ func (s *Server) countCall(ctx context.Context, r *received, resp request.Respon
 		a.Reads, a.ReadBytes = 1, uint64(resp.Size())
 		r.admitted.Reads.Take(int(a.ReadBytes))
 	}
+	s.countTagged(r, int(a.ReadBytes), 1)
 	s.usage.Add(time.Now(), s.access.clientOf(ctx), a, r.task.Uses.First(), r.req.GetContext().GetApiVersion())
 }

@@ -209,6 +209,7 @@ func (s Store) Header() string {
 			s.Refusals = slices.DeleteFunc(slices.Clone(s.Refusals), func(r access.Refusal) bool { return !r.AsMember })
 		},
 		func() { s.Feeds = nil },
+		func() { s.Activity = s.Activity.withFewerKeys() },
 		func() { s.Activity = nil },
 		func() { s.Load.Busiest = nil },
 		func() { s.Differences = s.Differences[:min(len(s.Differences), 10)] },

@@ -27,6 +27,7 @@ const (
 // Recorder records the usage of a store. Its methods are safe for concurrent use.
 type Recorder struct {
 	began time.Time
+	tags  tagTable
 
 	mu      sync.Mutex // taken after that of a meter
 	meters  map[*Meter]struct{}
@@ -52,7 +53,10 @@ type sample struct {
 
 // NewRecorder returns a recorder that counts from now on.
 func NewRecorder(now time.Time) *Recorder {
-	return &Recorder{began: now, meters: make(map[*Meter]struct{}), clients: make(map[Client]*account)}
+	return &Recorder{
+		began: now, tags: tagTable{accounts: make(map[Tag]*account)},
+		meters: make(map[*Meter]struct{}), clients: make(map[Client]*account),
+	}
 }
 
 // Add records requests of a client. key is the key of one of them, as clients of the API version send it; nil
@@ -120,9 +124,9 @@ func (r *Recorder) Report(now time.Time) Report {
 	for _, m := range open { // order-free: their sums are added
 		m.flush(now)
 	}
+	report := Report{Seconds: now.Sub(r.began).Seconds(), Clients: []Total{}, Samples: []Sample{}, Tags: r.tags.totals()}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	report := Report{Seconds: now.Sub(r.began).Seconds(), Clients: []Total{}, Samples: []Sample{}}
 	for by, of := range r.clients { // order-free: sorted below
 		report.Clients = append(report.Clients, Total{by, of.Amount})
 	}

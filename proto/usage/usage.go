@@ -36,6 +36,16 @@ func (a *Amount) Add(b Amount) {
 	a.ReadTime += b.ReadTime
 }
 
+// Without returns what remains of an amount after a part of it. The part may have been counted a moment
+// later, so no field falls below 0.
+func (a Amount) Without(part Amount) Amount {
+	return Amount{
+		Reads: a.Reads - min(a.Reads, part.Reads), ReadBytes: a.ReadBytes - min(a.ReadBytes, part.ReadBytes),
+		Writes: a.Writes - min(a.Writes, part.Writes), WrittenBytes: a.WrittenBytes - min(a.WrittenBytes, part.WrittenBytes),
+		ReadTime: a.ReadTime - min(a.ReadTime, part.ReadTime),
+	}
+}
+
 // Since returns the difference between two totals. If the total is lower than before, the store has begun to
 // count again.
 func (a Amount) Since(before Amount) Amount {
@@ -43,10 +53,7 @@ func (a Amount) Since(before Amount) Amount {
 		a.ReadBytes < before.ReadBytes || a.WrittenBytes < before.WrittenBytes {
 		return a
 	}
-	return Amount{
-		Reads: a.Reads - before.Reads, Writes: a.Writes - before.Writes, ReadBytes: a.ReadBytes - before.ReadBytes,
-		WrittenBytes: a.WrittenBytes - before.WrittenBytes, ReadTime: a.ReadTime - before.ReadTime,
-	}
+	return a.Without(before)
 }
 
 // The processor time of all stores together for a request and for each of its bytes, beside ReadTime. These
@@ -100,4 +107,6 @@ type Report struct {
 	Clients []Total `json:"clients"`
 	// Samples are the latest ones, the oldest first.
 	Samples []Sample `json:"samples"`
+	// Tags are the busiest tags of transactions.
+	Tags []TagTotal `json:"tags,omitempty"`
 }

@@ -56,6 +56,10 @@ func (h *History) Contention(now time.Time, n int) api.Contention {
 		shown := api.ContendedKey{
 			Key: hex.EncodeToString(k.Key), Truncated: k.Truncated, Redacted: k.Redacted, Region: k.Region,
 			Conflicts: k.Conflicts, Waits: k.Waits, WaitedSeconds: k.Waited.Seconds(),
+			Tags: k.Losers.Tags(), WinnerTags: k.Winners.Tags(),
+		}
+		if r := k.Range; r != nil {
+			shown.Range = &api.ContendedRange{Start: hex.EncodeToString(r.Start), End: hex.EncodeToString(r.End)}
 		}
 		if k.Keyspace != usage.NoKeyspace {
 			shown.KeyspaceID = &k.Keyspace

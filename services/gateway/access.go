@@ -218,7 +218,7 @@ func (g *Gateway) checkOrigin(w http.ResponseWriter, r *http.Request) error {
 	if r.Method == http.MethodOptions {
 		h.Set("Access-Control-Allow-Methods", "GET, HEAD, PUT, DELETE, POST")
 		h.Set("Access-Control-Allow-Headers", "Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match, "+
-			"Last-Event-ID, Shoal-Keyspace-Id, Shoal-Waited-Ms")
+			"Last-Event-ID, Shoal-Keyspace-Id, Shoal-Tag, Shoal-Waited-Ms, Traceparent, Tracestate")
 		h.Set("Access-Control-Max-Age", "600")
 	}
 	return nil

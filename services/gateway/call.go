@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/client/tracing"
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
@@ -66,6 +67,8 @@ type call struct {
 	w       *answerWriter
 	r       *http.Request
 	state   *state
+	began   time.Time
+	span    tracing.Span
 
 	// route is a key of routes, or empty for a request that is not for keys.
 	route string
@@ -104,13 +107,15 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Content-Security-Policy", "sandbox")
 	h.Set("Cache-Control", "no-store, no-transform")
-	began := time.Now()
 	c := &call{gateway: g, w: &answerWriter{ResponseWriter: w}, r: r, state: g.states.current.Load(), cancel: func() {}}
+	c.began = time.Now()
 	defer c.end()
-	if err := c.serve(); err != nil {
+	err := c.serve()
+	if err != nil {
 		c.fail(err)
 	}
-	g.metrics.observe(c, time.Since(began))
+	c.endSpan(err)
+	g.metrics.observe(c, time.Since(c.began))
 }
 
 func (c *call) end() {
@@ -202,6 +207,7 @@ func (c *call) attempt() error {
 	if err != nil {
 		return err
 	}
+	c.continueTrace()
 	route := routes[c.route]
 	c.params = parseParams(c.r.URL.RawQuery, route.params)
 	c.timeout = c.params.duration("timeout", 10*time.Second, time.Minute)

@@ -8,6 +8,7 @@
 // (access.go), and takes its share of the limits (limits.go). Then its route parses it, and calls call.open,
 // which checks the caller's grants and is the only way to the cluster. Package kvclient reads and writes.
 // Watchers of a prefix share a change feed (feed.go). Clients and feeds are opened on demand (pool.go).
+// The spans of requests go to the process's global provider of OpenTelemetry (trace.go).
 package gateway
 
 import (

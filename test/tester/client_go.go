@@ -7,6 +7,7 @@ import (
 	"errors"
 	"iter"
 	"math/rand/v2"
+	"strconv"
 	"time"
 
 	"go.uber.org/zap"
@@ -70,6 +71,9 @@ func (goDriver) kindOf(err error) Kind {
 }
 
 func (d goDriver) transact(ctx context.Context, c *Call, at uint64, fn func(transaction) error) (_ uint64, err error) {
+	if n := rand.N(4000); n%2 == 0 { // more tags than a store's table holds
+		ctx = shoal.WithTag(ctx, strconv.Itoa(n))
+	}
 	var last *shoal.Tx
 	run := func(tx *shoal.Tx) error {
 		last = tx

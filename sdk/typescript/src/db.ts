@@ -8,6 +8,7 @@ import { Reader } from "./reader.js";
 import { Run } from "./run.js";
 import { inSteps, scan, type Row, type ScanOptions } from "./scan.js";
 import type { CallOptions } from "./scope.js";
+import { inSpan } from "./tracing.js";
 import { Snapshot, type PutOptions, type Transaction } from "./transaction.js";
 import { Updates, type Attempt } from "./update.js";
 import * as values from "./values.js";
@@ -114,7 +115,7 @@ export class DB implements AsyncDisposable {
     const run = this.#begin(options, levelOf(options), at);
     const holding = options.hold ? await hold(run.reader) : undefined;
     try {
-      const result = await fn(new Snapshot(run));
+      const result = await inSpan("view", async () => fn(new Snapshot(run)));
       run.check();
       return result;
     } finally {

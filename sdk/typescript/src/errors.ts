@@ -13,6 +13,8 @@ export class UndeterminedError extends ShoalError {}
 export class ConflictError extends ShoalError {
   /** The contended key, if it is known. */
   key?: Buffer;
+  /** The scanned range that contains the key, if there is one. An empty end means no end. */
+  range?: { start: Buffer; end: Buffer };
 }
 
 /** No gateway has served the call in time. */

@@ -6,6 +6,7 @@ import { Address, notBefore, refusesCertificate } from "./http.js";
 import type { Header, Message, NoResponse, Response } from "./http.js";
 import { Queues } from "./queues.js";
 import { Backoff, Scope } from "./scope.js";
+import { inSpan, withOrigin } from "./tracing.js";
 
 export interface Options {
   /** The name of an existing keyspace. */
@@ -208,7 +209,11 @@ export class Gateways {
   }
 
   /** Repeats a request that is harmless to repeat. */
-  async call<T>(request: Request<T>, scope: Scope): Promise<T> {
+  call<T>(request: Request<T>, scope: Scope): Promise<T> {
+    return inSpan(request.path.split("/")[1]!, () => this.#repeat(request, scope));
+  }
+
+  async #repeat<T>(request: Request<T>, scope: Scope): Promise<T> {
     scope.check();
     const [retries, backoff] = [this.retries(scope), new Backoff(20, 1000)];
     for (;;) {
@@ -336,7 +341,7 @@ export class Gateways {
     const limit = Math.ceil(attemptTime(request, available, hasDeadline));
     let path = `${this.#space}${request.path}?encoding=base64&timeout=${Math.min(limit, LONGEST_ATTEMPT)}ms`;
     for (const [name, value] of Object.entries(params)) path += `&${name}=${encodeURIComponent(value)}`;
-    const headers = request.headers ? { ...this.#headers, ...request.headers } : this.#headers;
+    const headers = withOrigin(request.headers ? { ...this.#headers, ...request.headers } : this.#headers);
     const response = await address.exchange({ method, path, headers, body }, scope, wait + limit * 1.25);
     if ("cause" in response) return noAnswer(address, response);
     try {

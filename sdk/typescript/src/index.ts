@@ -7,6 +7,7 @@ export { Lease } from "./lease.js";
 export { Lock } from "./locks.js";
 export type { Entry, Row, ScanOptions } from "./scan.js";
 export type { CallOptions } from "./scope.js";
+export { withTag } from "./tracing.js";
 export { Snapshot, Transaction, type PutOptions } from "./transaction.js";
 export * as tuple from "./tuple.js";
 export type { Attempt } from "./update.js";

@@ -1,6 +1,7 @@
 import { setImmediate } from "node:timers/promises";
-import { InvalidError, TooLargeError } from "./errors.js";
+import { ConflictError, InvalidError, TooLargeError } from "./errors.js";
 import type { Reader, Stored } from "./reader.js";
+import { inSpan } from "./tracing.js";
 import * as values from "./values.js";
 import type { Key, Operation, Range } from "./values.js";
 
@@ -134,7 +135,18 @@ export class Run {
     const read = { keys: [...this.#keys].map(values.encodeKey), ranges: this.ranges.map(values.encodeRange) };
     const acks = this.acks.length > 0 ? this.acks : undefined;
     const fields = { transaction, retry: this.attempt > 1, read, acks, ops: [...this.writes].map(encodeWrite) };
-    return gateways.commit(fields, scope);
+    try {
+      return await inSpan("commit", () => gateways.commit(fields, scope));
+    } catch (error) {
+      if (error instanceof ConflictError) this.#nameRange(error);
+      throw error;
+    }
+  }
+
+  #nameRange(conflict: ConflictError): void {
+    const key = conflict.key?.toString("latin1");
+    const range = key && this.ranges.find((read) => values.contains(read, key));
+    if (range) conflict.range = { start: values.bytesOf(range.start), end: values.bytesOf(range.end) };
   }
 
   /**

@@ -7,6 +7,7 @@ import { Queues, type Leave } from "./queues.js";
 import { Reader } from "./reader.js";
 import { Run } from "./run.js";
 import { Backoff, type Scope } from "./scope.js";
+import { inSpan } from "./tracing.js";
 import { Transaction } from "./transaction.js";
 
 /** One run of an update's function, with its commit. */
@@ -33,7 +34,11 @@ export class Updates {
 
   constructor(private readonly gateways: Gateways) {}
 
-  async run<T>(fn: (tx: Transaction) => T | Promise<T>, scope: Scope): Promise<T> {
+  run<T>(fn: (tx: Transaction) => T | Promise<T>, scope: Scope): Promise<T> {
+    return inSpan("update", () => this.#repeat(fn, scope));
+  }
+
+  async #repeat<T>(fn: (tx: Transaction) => T | Promise<T>, scope: Scope): Promise<T> {
     if (isGeneratorFunction(fn)) throw new InvalidError("the function is a generator, which would never run");
     scope.check();
     const [retries, backoff] = [this.gateways.retries(scope), new Backoff(2, 250)];
@@ -44,7 +49,7 @@ export class Updates {
         const run = new Run(new Reader(this.gateways, scope, { level: { begin: "true" } }), number);
         const began = performance.now();
         let committing = false;
-        try {
+        const attempt = async () => {
           const result = await fn(new Transaction(run, true));
           await run.finish();
           // The queue only avoids conflicts, so the run also commits if the wait times out.
@@ -53,6 +58,10 @@ export class Updates {
           if (run.writes.size + run.acks.length + run.commitHooks.length > 0) {
             notify(run.commitHooks, await run.commit());
           }
+          return result;
+        };
+        try {
+          const result = await inSpan("attempt", attempt, number);
           notify(this.attemptHooks, { number, durationMs: performance.now() - began, error: undefined });
           return result;
         } catch (error) {

@@ -28,6 +28,7 @@ from ._errors import (
     UndeterminedError,
     UnsupportedError,
 )
+from ._tracing import tag
 from ._values import Attempt, Batch, Change, Entry, Row, time_of, timestamp_at
 
 __all__ = [
@@ -61,6 +62,7 @@ __all__ = [
     "Watch",
     "aio",
     "connect",
+    "tag",
     "time_of",
     "timestamp_at",
 ]

@@ -5,7 +5,7 @@ import ssl
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Self
 
-from . import _core, _lease, _locks
+from . import _core, _lease, _locks, _tracing
 from ._errors import Error
 from ._gateways import Gateways
 from ._iterators import BlockingItems
@@ -158,7 +158,7 @@ class DB:
         With hold, the view may last longer than gc's life time. That needs the right admin.
         """
         run = self._core.snapshot(timeout, at, stale)
-        with contextlib.closing(run), contextlib.ExitStack() as cleanup:
+        with _tracing.span("view"), contextlib.closing(run), contextlib.ExitStack() as cleanup:
             if hold:
                 cleanup.callback(finish(self._core.hold(run)))
             yield Snapshot(run)

@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
 
 from . import _errors as errors
+from . import _tracing as tracing
 from . import _values as values
 from ._gateways import Gateways, Headers, Request, expect, to_json
 from ._queues import Place, Queues
@@ -63,20 +64,21 @@ class Core:
         retries, backoff, number = self.gateways.retries(scope), Backoff(0.002, 0.25), 0
         place: Place | None = None
         previous: BaseException | None = None
-        with contextlib.ExitStack() as cleanup:
+        with tracing.span("update"), contextlib.ExitStack() as cleanup:
             while True:
                 number, began, committing = number + 1, time.monotonic(), False
                 run = Run(Reader(self.gateways, scope, {"begin": "true"}), number)
                 try:
-                    result = await function(run)
-                    await run.finish()
-                    if run.leases and not place:
-                        place = cleanup.enter_context(self._lease_writers.get().place(min(run.leases)))
-                        # The queue only avoids conflicts, so the run also commits if the wait times out.
-                        await place.wait(retries)
-                    committing = True
-                    if run.writes or run.acks or run.commit_hooks:
-                        notify(run.commit_hooks, await run.commit())
+                    with tracing.span("attempt", number):
+                        result = await function(run)
+                        await run.finish()
+                        if run.leases and not place:
+                            place = cleanup.enter_context(self._lease_writers.get().place(min(run.leases)))
+                            # The queue only avoids conflicts, so the run also commits if the wait times out.
+                            await place.wait(retries)
+                        committing = True
+                        if run.writes or run.acks or run.commit_hooks:
+                            notify(run.commit_hooks, await run.commit())
                 except BaseException as error:
                     run.close()
                     notify(self.attempt_hooks, Attempt(number, time.monotonic() - began, error))

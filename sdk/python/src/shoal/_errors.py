@@ -14,6 +14,8 @@ class ConflictError(Error):
 
     key: bytes | None = None
     """The contended key, if it is known."""
+    range: tuple[bytes, bytes] | None = None
+    """The start and the end of the scanned range that contains the key, if there is one. An empty end means no end."""
 
 
 class UnavailableError(Error):

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from . import _errors as errors
+from . import _tracing as tracing
 from ._http import Address, NotSentError, Response, refuses_certificate
 from ._queues import Queues
 from ._runtime import PerProcess, Runtime
@@ -175,6 +176,10 @@ class Gateways:
 
     async def call[T](self, request: Request[T], scope: Scope) -> T:
         """Repeats a request that is harmless to repeat."""
+        with tracing.span(request.path.split("/")[1]):
+            return await self._repeat(request, scope)
+
+    async def _repeat[T](self, request: Request[T], scope: Scope) -> T:
         scope.check()
         retries, backoff = self.retries(scope), Backoff(0.02, 1)
         while True:
@@ -287,7 +292,8 @@ class Gateways:
         timeout = f"{int(min(limit, LONGEST_ATTEMPT) * 1000)}ms"
         query = "".join([f"&{name}={urllib.parse.quote(value, safe='')}" for name, value in request.params.items()])
         target = f"{self._space}{request.path}?encoding=base64&timeout={timeout}{query}"
-        message = address.format(request.method, target, request.headers | self._keyspace_id, request.body.encode())
+        headers = request.headers | self._keyspace_id | tracing.headers()
+        message = address.format(request.method, target, headers, request.body.encode())
         try:
             response = await address.exchange(message, scope, request.wait + limit * 1.25)
         except OSError as failure:

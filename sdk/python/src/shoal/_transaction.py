@@ -4,8 +4,9 @@ import inspect
 from collections.abc import Callable, Coroutine, Iterable
 from typing import NamedTuple
 
+from . import _tracing as tracing
 from . import _values as values
-from ._errors import Error, InvalidError, TooLargeError
+from ._errors import ConflictError, Error, InvalidError, TooLargeError
 from ._reader import Reader, Stored
 from ._values import Batch, Data, Entry, Range, encode
 
@@ -185,7 +186,12 @@ class Run:
         ops = [write.op(key) for key, write in self.writes.items()]
         fields = {"transaction": self.reader.transaction, "retry": self.attempt > 1, "read": read, "ops": ops}
         acks = {"acks": self.acks} if self.acks else {}
-        return await self.reader.gateways.commit({**fields, **acks}, self.reader.scope)
+        try:
+            with tracing.span("commit"):
+                return await self.reader.gateways.commit({**fields, **acks}, self.reader.scope)
+        except ConflictError as error:
+            error.range = next(((r.start, r.end) for r in self.ranges if error.key and error.key in r), None)
+            raise
 
     async def _resolve_mixed_operations(self) -> None:
         """A commit has one operation for each key, so an add and a max of one key become a read, and the max or

@@ -10,7 +10,7 @@ import ssl
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Sequence
 from typing import Self
 
-from . import _core, _lease, _locks
+from . import _core, _lease, _locks, _tracing
 from ._errors import Error, InvalidError
 from ._gateways import MAX_REQUESTS, Gateways
 from ._iterators import AsyncItems
@@ -140,7 +140,7 @@ class DB:
     ) -> AsyncIterator[Snapshot]:
         await self._pace()
         run = self._core.snapshot(timeout, at, stale)
-        with contextlib.closing(run), contextlib.ExitStack() as cleanup:
+        with _tracing.span("view"), contextlib.closing(run), contextlib.ExitStack() as cleanup:
             if hold:
                 cleanup.callback(await self._core.hold(run))
             yield Snapshot(run)
