@@ -1,10 +1,12 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/jedib0t/go-pretty/v6/table"
@@ -33,6 +35,10 @@ func txnContentionCommand(opts *options) *cobra.Command {
 A conflict makes a transaction run again or fail. A wait is a request that has
 waited for another transaction at the key, or has found the key locked. The
 times are those in the stores' queues, without the pauses of clients.
+
+The conflicts of a scan count for its range, beside the key of the latest conflict.
+If programs tag their transactions, the table has the most frequent tags of the
+delayed transactions, and of those that have delayed them.
 
 Each store reports its 16 worst keys every ten seconds.`,
 		Example: `  shoal ctl txn contention
@@ -86,6 +92,9 @@ func (q *contentionQuery) fetch(ctx context.Context, pd *pdapi.Client) (shownCon
 		c.withheld = c.withheld || string(key) == "??"
 		line := contendedKey{ContendedKey: k}
 		line.Key = q.out.Show(key)
+		if k.Range != nil {
+			line.Range = &api.ContendedRange{Start: q.showBound(k.Range.Start), End: q.showBound(k.Range.End)}
+		}
 		if k.KeyspaceID != nil {
 			line.Keyspace = names[*k.KeyspaceID]
 		}
@@ -97,6 +106,12 @@ func (q *contentionQuery) fetch(ctx context.Context, pd *pdapi.Client) (shownCon
 		c.Keys = c.Keys[:min(uint(len(c.Keys)), q.limit)]
 	}
 	return c, nil
+}
+
+// showBound converts a bound of a range from hexadecimal digits to the form of --show-as.
+func (q *contentionQuery) showBound(digits string) string {
+	key, _ := hex.DecodeString(digits) // the scheduler has encoded it like the key, which fetch checks
+	return q.out.Show(key)
 }
 
 // keyspaceNames returns the names of the selected keyspaces by their IDs.
@@ -127,7 +142,7 @@ func (o *options) printContention(out io.Writer, c shownContention) error {
 	_, err = fmt.Fprintf(out, "The counts cover the last %s. Keep the transactions on these keys short, add to a counter\n"+
 		"without reading it, or spread a value over several keys.\n", span)
 	if err == nil && c.withheld {
-		_, err = fmt.Fprintln(out, "Keys appear as ?? unless your certificate has the right admin.")
+		_, err = fmt.Fprintln(out, "Keys appear as ??, and tags are omitted, unless your certificate has the right admin.")
 	}
 	return err
 }
@@ -137,7 +152,8 @@ func (o *options) printContention(out io.Writer, c shownContention) error {
 const contendedKeyWidth = 32
 
 func contentionRows(t table.Writer, keys []contendedKey) {
-	head(t, "keyspace", "key", "region>", "conflicts>", "waits>", "total wait>", "mean wait>")
+	head(t, "keyspace", "key", "scanned range", "tags", "delayed by", "region>", "conflicts>", "waits>", "total wait>",
+		"mean wait>")
 	for _, k := range keys {
 		switch {
 		case k.Redacted:
@@ -148,9 +164,23 @@ func contentionRows(t table.Writer, keys []contendedKey) {
 		total := time.Duration(k.WaitedSeconds * float64(time.Second))
 		mean := fmt.Sprintf("%.1fms", 1000*k.WaitedSeconds/float64(max(1, k.Waits)))
 		key := text.WrapHard(k.Key, contendedKeyWidth)
-		t.AppendRow(table.Row{k.Keyspace, key, k.Region, k.Conflicts, k.Waits, brief(total), mean})
+		t.AppendRow(table.Row{
+			k.Keyspace, key, rangeCell(k.Range), tagsCell(k.Tags), tagsCell(k.WinnerTags), k.Region, k.Conflicts, k.Waits,
+			brief(total), mean,
+		})
 	}
 }
+
+func rangeCell(r *api.ContendedRange) string {
+	if r == nil {
+		return ""
+	}
+	from := text.WrapHard("from "+cmp.Or(r.Start, "the first key"), contendedKeyWidth)
+	return from + "\n" + text.WrapHard("to "+cmp.Or(r.End, "the end"), contendedKeyWidth)
+}
+
+// tagsCell has a line for each tag. It is empty if the scheduler has hidden the tags.
+func tagsCell(tags []string) string { return strings.TrimSpace(strings.Join(tags, "\n")) }
 
 // mentionContention names the worst key if transactions have waited there for a second or more. Most
 // transactions of Shoal's own clients hold no locks, so `txn list` can be empty while they are slow.

@@ -30,8 +30,18 @@ func TestTxnContention(t *testing.T) {
 		}
 		return tx.Put(key, []byte("7"))
 	}))
-	require.Eventually(t, func() bool { return strings.Contains(ctl(t, "txn", "contention"), string(key)) },
+	require.NoError(t, db.Update(shoal.WithTag(t.Context(), "report"), func(tx *shoal.Tx) error {
+		for range tx.Scan(shoal.Prefix("order/")) { // the commit reports an error
+		}
+		if tx.Attempt() == 1 {
+			require.NoError(t, db.Put(shoal.WithTag(t.Context(), "checkout"), []byte("order/1"), nil))
+		}
+		return tx.Put([]byte("total"), nil)
+	}))
+	require.Eventually(t, func() bool { return strings.Contains(ctl(t, "txn", "contention"), "order/1") },
 		time.Minute, 20*time.Millisecond)
-	require.Regexp(t, `shop +│ stock/apples │ +\d+ │ +1 │`, ctl(t, "txn", "contention", "--keyspace", "shop"))
+	out := ctl(t, "txn", "contention", "--keyspace", "shop")
+	require.Regexp(t, `shop +│ stock/apples [ │]+\d+ │ +1 │`, out)
+	require.Regexp(t, `shop +│ order/1 +│ from order/ +│ report +│ checkout +│ +\d+ │ +1 │.*\n[ │]+to order0 `, out)
 	require.Contains(t, ctl(t, "txn", "contention", "--keyspace", "DEFAULT", "-o", "json"), `"contended": []`)
 }
