@@ -181,22 +181,20 @@ func testRate(p program) {
 }
 
 func testPages(p program) {
-	together(12, func(i int) { p.update(func(tx *shoal.Tx) error { return tx.Put(tuple.Pack("log", "ann", i+1), nil) }) })
-	later := shoal.Range{Start: tuple.Pack("log", "ann", 7), End: tuple.Range("log", "ann").End}
-	var pages [][]any
-	for cursor := tuple.Pack("forged"); cursor != nil; {
-		require.NoError(p, p.db.View(p.Context(), func(tx *shoal.Tx) error {
-			rows, next, err := Page(tx, later, cursor, 3)
-			var positions []any
-			for _, row := range rows {
-				parts, _ := tuple.Unpack(row.Key)
-				positions = append(positions, parts[2])
-			}
-			pages, cursor = append(pages, positions), next
-			return err
-		}))
-	}
-	require.Equal(p, "[[7 8 9] [10 11 12]]", fmt.Sprint(pages))
+	p.update(func(tx *shoal.Tx) error {
+		for i := range 30 {
+			_ = tx.Put(tuple.Pack("order", "ann", i), nil) // Update returns its error
+		}
+		return nil
+	})
+	first, cursor, err := Orders(p.Context(), p.db, "ann", "")
+	require.NoError(p, err)
+	second, end, err := Orders(p.Context(), p.db, "ann", cursor)
+	require.NoError(p, err)
+	require.Equal(p, []any{20, 10, ""}, []any{len(first), len(second), end})
+	require.Equal(p, tuple.Pack("order", "ann", 9), second[0].Key)
+	_, _, err = Orders(p.Context(), p.db, "bob", cursor)
+	require.ErrorIs(p, err, shoal.ErrInvalid)
 }
 
 func testLarge(p program) {

@@ -1,7 +1,6 @@
 package modelling
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -145,21 +144,10 @@ func Allow(ctx context.Context, db *shoal.DB, user string, limit int64, window t
 	return err == nil && count <= limit, err
 }
 
-// Page returns up to n rows from a cursor on. The cursor is nil before the first page, and after the last.
-func Page(tx *shoal.Tx, r shoal.Range, cursor []byte, n int) (rows []shoal.Row, next []byte, err error) {
-	if bytes.Compare(cursor, r.Start) > 0 { // a forged cursor must not leave the range
-		r.Start = cursor
-	}
-	for row, err := range tx.Scan(r, shoal.Limit(n+1)) {
-		if err != nil {
-			return nil, nil, err
-		}
-		if len(rows) == n {
-			return rows, row.Key, nil
-		}
-		rows = append(rows, row)
-	}
-	return rows, nil, nil
+// Orders returns a page of a customer's orders, the newest first. The cursor is empty before the first page,
+// and after the last.
+func Orders(ctx context.Context, db *shoal.DB, customer, cursor string) (rows []shoal.Row, next string, err error) {
+	return db.Page(ctx, tuple.Range("order", customer), cursor, 20, shoal.Reverse())
 }
 
 func PutLarge(ctx context.Context, db *shoal.DB, name string, value []byte) error {

@@ -132,6 +132,8 @@ func (c *goClient) runAlone(s step) (err error) {
 		if lease, err = c.db.NewLease(c.ctx, time.Hour); err == nil {
 			c.lock, err = lease.Lock(c.ctx, s.Key)
 		}
+	case "page":
+		return c.notePage(c.db.Page(c.ctx, s.keys(), s.Cursor, s.Limit, s.options()...))
 	case "unlock":
 		return c.lock.Unlock(c.ctx)
 	default:
@@ -164,6 +166,8 @@ func (c *goClient) runIn(tx *shoal.Tx, s step) (err error) {
 		return tx.Add(s.Key, s.N)
 	case "scan":
 		return c.scan(tx, s)
+	case "page":
+		return c.notePage(tx.Page(s.keys(), s.Cursor, s.Limit, s.options()...))
 	case "transfer":
 		values, err := tx.GetMany(s.Keys...)
 		for i, value := range values {
@@ -177,16 +181,33 @@ func (c *goClient) runIn(tx *shoal.Tx, s step) (err error) {
 
 func (c *goClient) note(value []byte) { c.trace = append(c.trace, cmp.Or(string(value), "absent")) }
 
-func (c *goClient) scan(tx *shoal.Tx, s step) error {
-	var options []shoal.ScanOption
+// keys returns the range of a scan or a page.
+func (s step) keys() shoal.Range {
+	return shoal.Range(keyrange.Prefix(s.Key).Intersect(keyrange.Range{Start: s.Value, End: s.End}))
+}
+
+func (s step) options() (options []shoal.ScanOption) {
 	if s.Reverse {
 		options = append(options, shoal.Reverse())
 	}
 	if s.Limit > 0 {
 		options = append(options, shoal.Limit(s.Limit))
 	}
-	keys := keyrange.Prefix(s.Key).Intersect(keyrange.Range{Start: s.Value, End: s.End})
-	for row, err := range tx.Scan(shoal.Range(keys), options...) {
+	return options
+}
+
+func (c *goClient) notePage(rows []shoal.Row, next string, err error) error {
+	for _, row := range rows {
+		c.trace = append(c.trace, string(row.Key)+"="+string(row.Value))
+	}
+	if err == nil {
+		c.trace = append(c.trace, next)
+	}
+	return err
+}
+
+func (c *goClient) scan(tx *shoal.Tx, s step) error {
+	for row, err := range tx.Scan(s.keys(), s.options()...) {
 		if err != nil {
 			return err
 		}

@@ -38,6 +38,8 @@ type step struct {
 	Steps   []step   `json:"steps,omitempty"`
 	Reverse bool     `json:"reverse,omitempty"`
 	Limit   int      `json:"limit,omitempty"`
+	// Cursor is that of a page. The trace of a page ends with the next cursor.
+	Cursor string `json:"cursor,omitempty"`
 	// Break leaves the loop of a scan after its first row.
 	Break bool `json:"break,omitempty"`
 	// Timeout is the call's own, in milliseconds. Only an update, an unlock and an outlast have one.

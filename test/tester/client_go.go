@@ -248,10 +248,13 @@ func bytesOf(keys []Key) [][]byte {
 }
 
 func (tx goTx) scan(s *Step, yield func(Key, []byte) bool) error {
+	if s.Peek && !s.Versions && s.Limit == 0 { // a page reads one row ahead, which must cause no conflict
+		return scanWith(inPages(tx.Page, 1, true), s, yield)
+	}
 	return scanWith(either(s.Versions, tx.scanEntries, tx.Scan), s, yield)
 }
 
-// goScan is the transaction of a view whose only step is a DB.Scan.
+// goScan is the transaction of a view whose only step is a DB.Scan, or with an odd limit a DB.Page.
 type goScan struct {
 	goTx
 	ctx context.Context
@@ -261,6 +264,12 @@ type goScan struct {
 func (goScan) timestamp() (uint64, error) { return 0, nil }
 
 func (tx goScan) scan(s *Step, yield func(Key, []byte) bool) error {
+	if s.Limit%2 == 1 {
+		page := func(r shoal.Range, cursor string, n int, options ...shoal.ScanOption) ([]shoal.Row, string, error) {
+			return tx.db.Page(tx.ctx, r, cursor, n, options...)
+		}
+		return scanWith(inPages(page, s.Limit, false), s, yield)
+	}
 	return scanWith(func(r shoal.Range, options ...shoal.ScanOption) iter.Seq2[shoal.Row, error] {
 		return tx.db.Scan(tx.ctx, r, options...)
 	}, s, yield)

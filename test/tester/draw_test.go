@@ -26,6 +26,7 @@ var drawnAs = map[string]string{
 	"DB.Update": `"op":"update"`, "DB.View": `"op":"view"`, "At": `"from":"past"`, "Stale": `"from":"stale"`,
 	"DB.Get": `"op":"get","steps"`, "DB.Put": `"op":"put","steps"`, "DB.Delete": `"op":"delete","steps"`,
 	"DB.Scan":  `"op":"view","steps":\[{"op":"scan"[^}]*}\],"mode":"alone"`,
+	"DB.Page":  `"op":"scan"[^}]*"limit":\d*[13579]\b[^}]*}\],"mode":"alone"`, "Tx.Page": `"op":"scan"[^}]*"peek"`,
 	"DB.Watch": `"op":"watch"`, "Timestamp.Time": `"op":"watch"`, "Tx.Timestamp": `"op":"get","keys"`,
 	"Tx.Get": `"op":"get","keys"`, "Tx.GetMany": `"op":"get-many"`, "Tx.Put": `"op":"put","keys"`,
 	"Tx.Delete": `"op":"delete","keys"`, "Tx.Add": `"op":"add"`, "Tx.Fence": `"op":"fence"`, "Tx.Scan": `"op":"scan"`,

@@ -110,6 +110,10 @@ async def run(step: dict[str, Any], on: Any, first: bool) -> None:
                 trace.append(row.key + b"=" + row.value)
                 if step.get("break"):
                     break
+        case "page":
+            options = {"cursor": step.get("cursor"), "limit": step.get("limit", 0), "reverse": "reverse" in step}
+            page = await result(on.page(key, start=value, end=end, **options))
+            trace.extend([*(row.key + b"=" + row.value for row in page.rows), (page.next or "").encode()])
         case "transfer":
             source, target = await result(on.get_many(keys))
             on.put(keys[0], str(int(source) - int(step["n"])))

@@ -2,7 +2,8 @@ import { randomUUID } from "node:crypto";
 import { InvalidError, UnavailableError } from "./errors.js";
 import { expect, expectResults, Gateways, undetermined, type Options, type Request } from "./gateways.js";
 import { grant, type Lease } from "./lease.js";
-import { CALL, checkOptions, PUT, RANGE, SCAN } from "./options.js";
+import { CALL, checkOptions, PAGE, PUT, RANGE, SCAN } from "./options.js";
+import { readPage, type Page, type PageOptions } from "./page.js";
 import { Queues } from "./queues.js";
 import { Reader } from "./reader.js";
 import { Run } from "./run.js";
@@ -146,6 +147,11 @@ export class DB implements AsyncDisposable {
   scan(options: ScanOptions & CallOptions = {}): AsyncGenerator<Row, void> {
     const run = this.#begin(checkOptions(options, SCAN, CALL));
     return inSteps(run, scan(run, options, false, false));
+  }
+
+  /** Snapshot.page in a view of its own. */
+  async page(options: PageOptions & CallOptions): Promise<Page> {
+    return readPage(this.#begin(checkOptions(options, PAGE, CALL)), options, false);
   }
 
   /** Transaction.put in a transaction of its own. */

@@ -5,6 +5,7 @@ export * from "./errors.js";
 export type { Options } from "./gateways.js";
 export { Lease } from "./lease.js";
 export { Lock } from "./locks.js";
+export type { Page, PageOptions } from "./page.js";
 export type { Entry, Row, ScanOptions } from "./scan.js";
 export type { CallOptions } from "./scope.js";
 export { Snapshot, Transaction, type PutOptions } from "./transaction.js";

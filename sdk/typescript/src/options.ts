@@ -7,6 +7,7 @@ export const CALL = ["signal", "timeoutMs"];
 export const PUT = ["ttlMs", "lease"];
 export const RANGE = ["prefix", "start", "end"];
 export const SCAN = [...RANGE, "reverse", "limit", "keysOnly"];
+export const PAGE = [...SCAN, "cursor"];
 
 /** Returns the options, unless they have a name that is in none of the lists. */
 export function checkOptions<T>(options: T, ...lists: string[][]): T {

@@ -3,7 +3,8 @@
 import { InvalidError } from "./errors.js";
 import type { Lease } from "./lease.js";
 import type { Lock } from "./locks.js";
-import { checkOptions, PUT, RANGE, refuseOptions, SCAN } from "./options.js";
+import { checkOptions, PAGE, PUT, RANGE, refuseOptions, SCAN } from "./options.js";
+import { readPage, type Page, type PageOptions } from "./page.js";
 import { combine, type Run } from "./run.js";
 import { deleteRange, inSteps, scan, type Entry, type Row, type ScanOptions } from "./scan.js";
 import * as values from "./values.js";
@@ -70,6 +71,17 @@ export class Snapshot {
   /** Works like `scan`, and also yields the version of each value. */
   scanEntries(options: ScanOptions = {}): AsyncGenerator<Entry, void> {
     return this.#scan(options, true);
+  }
+
+  /**
+   * Returns up to `limit` rows from a cursor on, and the cursor of the next page.
+   *
+   * A cursor is a position between two keys. It serves both directions, never expires, is safe in a URL, and works in
+   * the other clients. It contains the page's last key. One that is damaged or lies outside of the range throws
+   * InvalidError. A transaction depends on the page and on the row after it.
+   */
+  page(options: PageOptions): Promise<Page> {
+    return this.run.asyncStep(() => readPage(this.run, checkOptions(options, PAGE), this.#conflicts));
   }
 
   #scan(options: ScanOptions, versions: boolean): AsyncGenerator<Entry, void> {

@@ -16,6 +16,7 @@ interface Step {
   reverse?: boolean;
   break?: boolean;
   limit?: number;
+  cursor?: string;
   timeout?: number;
 }
 
@@ -84,6 +85,12 @@ async function run(step: Step, on: DB | Transaction, first: boolean): Promise<vo
         if (step.break) break;
       }
       return;
+    }
+    case "page": {
+      const { cursor, limit = 0, reverse } = step;
+      const { rows, next } = await on.page({ prefix: key, start: value, end: bytes(step.end), cursor, limit, reverse });
+      for (const row of rows) trace.push(Buffer.concat([row.key, Buffer.from("="), row.value]));
+      return void trace.push(Buffer.from(next ?? ""));
     }
     case "transfer":
       return (await tx.getMany(keys)).forEach((old, i) => tx.put(keys[i]!, `${BigInt(String(old)) + (i ? n : -n)}`));

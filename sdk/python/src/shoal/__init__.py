@@ -28,6 +28,7 @@ from ._errors import (
     UndeterminedError,
     UnsupportedError,
 )
+from ._page import Page
 from ._values import Attempt, Batch, Change, Entry, Row, time_of, timestamp_at
 
 __all__ = [
@@ -49,6 +50,7 @@ __all__ = [
     "LockLostError",
     "LockedError",
     "NotIntegerError",
+    "Page",
     "Row",
     "Snapshot",
     "ThrottledError",

@@ -9,6 +9,7 @@ from . import _core, _lease, _locks
 from ._errors import Error
 from ._gateways import Gateways
 from ._iterators import BlockingItems
+from ._page import Page, read_page
 from ._runtime import finish
 from ._scan import Scan, delete_range
 from ._threads import Threads
@@ -87,6 +88,25 @@ class Snapshot:
         """Works like scan, and also yields the version of each value."""
         scan = Scan(self._run, self._conflicts, (prefix, start, end), reverse, limit, keys_only, versions=True)
         return BlockingItems(scan.next_entry)
+
+    def page(
+        self,
+        prefix: Data = b"",
+        *,
+        start: Data = b"",
+        end: Data = b"",
+        cursor: str | None = None,
+        limit: int,
+        reverse: bool = False,
+        keys_only: bool = False,
+    ) -> Page:
+        """Returns up to limit rows from a cursor on, and the cursor of the next page.
+
+        A cursor is a position between two keys. It serves both directions, never expires, is safe in a URL, and works
+        in the other clients. It contains the page's last key. One that is damaged or lies outside of the range raises
+        InvalidError. A transaction depends on the page and on the row after it.
+        """
+        return finish(read_page(self._run, self._conflicts, (prefix, start, end), cursor, limit, reverse, keys_only))
 
 
 class Transaction(Snapshot, _Writes):
@@ -190,6 +210,22 @@ class DB:
         """Snapshot.scan in a view of its own."""
         snapshot = Snapshot(self._core.snapshot(timeout))
         return snapshot.scan(prefix, start=start, end=end, reverse=reverse, limit=limit, keys_only=keys_only)
+
+    def page(
+        self,
+        prefix: Data = b"",
+        *,
+        start: Data = b"",
+        end: Data = b"",
+        cursor: str | None = None,
+        limit: int,
+        reverse: bool = False,
+        keys_only: bool = False,
+        timeout: float | None = None,
+    ) -> Page:
+        """Snapshot.page in a view of its own."""
+        run = self._core.snapshot(timeout)
+        return finish(read_page(run, False, (prefix, start, end), cursor, limit, reverse, keys_only))
 
     def put(
         self,

@@ -14,6 +14,7 @@ from . import _core, _lease, _locks
 from ._errors import Error, InvalidError
 from ._gateways import MAX_REQUESTS, Gateways
 from ._iterators import AsyncItems
+from ._page import Page, read_page
 from ._scan import Scan, delete_range
 from ._tasks import Tasks
 from ._transaction import Run, plain_hook
@@ -79,6 +80,19 @@ class Snapshot:
     ) -> AsyncGenerator[Entry]:
         scan = Scan(self._run, self._conflicts, (prefix, start, end), reverse, limit, keys_only, versions=True)
         return AsyncItems(scan.next_entry)
+
+    async def page(
+        self,
+        prefix: Data = b"",
+        *,
+        start: Data = b"",
+        end: Data = b"",
+        cursor: str | None = None,
+        limit: int,
+        reverse: bool = False,
+        keys_only: bool = False,
+    ) -> Page:
+        return await read_page(self._run, self._conflicts, (prefix, start, end), cursor, limit, reverse, keys_only)
 
 
 class Transaction(Snapshot, _Writes):
@@ -170,6 +184,22 @@ class DB:
     ) -> AsyncGenerator[Row]:
         snapshot = Snapshot(self._core.snapshot(timeout))
         return snapshot.scan(prefix, start=start, end=end, reverse=reverse, limit=limit, keys_only=keys_only)
+
+    async def page(
+        self,
+        prefix: Data = b"",
+        *,
+        start: Data = b"",
+        end: Data = b"",
+        cursor: str | None = None,
+        limit: int,
+        reverse: bool = False,
+        keys_only: bool = False,
+        timeout: float | None = None,
+    ) -> Page:
+        await self._pace()
+        run = self._core.snapshot(timeout)
+        return await read_page(run, False, (prefix, start, end), cursor, limit, reverse, keys_only)
 
     async def put(
         self,
