@@ -25,6 +25,16 @@ func Unpack(key []byte) ([]any, error) {
 	return elements, nil
 }
 
+// Cut returns the first element of a key, and the bytes after it, which need not be a tuple. It returns an
+// error if the key begins with no element.
+func Cut(key []byte) (element any, rest []byte, err error) {
+	d := decoder{rest: key}
+	if element = d.element(0); d.fault != "" {
+		return nil, key, fmt.Errorf("tuple: the first element %s", d.fault)
+	}
+	return element, d.rest, nil
+}
+
 // decoder reads the elements of a key. After its first fault it reads only zeros, which end each open string
 // and nested tuple.
 type decoder struct {

@@ -1,6 +1,6 @@
 // Package form converts keys and values, which are any bytes, to text and back. Command lines, answers, JSON,
 // and the files of export and import use the same forms, so that each of them can read what another one
-// wrote.
+// wrote. Keys that people read or type have a KeyForm, which also knows tuples.
 package form
 
 import (
@@ -43,7 +43,11 @@ func (f *Form) Set(name string) error {
 		*f = Form(name)
 		return nil
 	}
-	return errors.New("it must be " + strings.Join(Names[:len(Names)-1], ", ") + " or " + Names[len(Names)-1])
+	return notOneOf(Names)
+}
+
+func notOneOf(names []string) error {
+	return errors.New("it must be " + strings.Join(names[:len(names)-1], ", ") + " or " + names[len(names)-1])
 }
 
 // Type is the name of the flag's value in help texts.

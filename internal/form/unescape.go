@@ -2,35 +2,40 @@ package form
 
 import (
 	"strconv"
-	"strings"
+	"unicode/utf8"
 
 	"github.com/pingcap/errors"
 )
 
 // unescape reads escaped text. All bytes except a backslash stand for themselves, valid UTF-8 or not.
-func unescape(s string) ([]byte, error) {
-	out := make([]byte, 0, len(s))
-	for rest := s; rest != ""; {
-		i := strings.IndexByte(rest, '\\')
-		if i < 0 {
-			return append(out, rest...), nil
+func unescape(word string) (b []byte, err error) {
+	b = make([]byte, 0, len(word))
+	for rest := word; rest != ""; {
+		if b, rest, err = appendUnescaped(b, rest); err != nil {
+			return nil, unknownEscape(word, rest)
 		}
-		out, rest = append(out, rest[:i]...), rest[i:]
-		if len(rest) > 1 && (rest[1] == '\'' || rest[1] == '"') {
-			out, rest = append(out, rest[1]), rest[2:]
-			continue
-		}
-		r, multibyte, tail, err := strconv.UnquoteChar(rest, 0)
-		if err != nil {
-			return nil, errors.Errorf(`%q has an unknown escape at %q: a byte is \xNN, a backslash \\`, Shorten(s),
-				Shorten(rest))
-		}
-		if multibyte {
-			out = append(out, string(r)...)
-		} else {
-			out = append(out, byte(r))
-		}
-		rest = tail
 	}
-	return out, nil
+	return b, nil
+}
+
+// appendUnescaped appends the first byte or escape of a text. After an error, rest is the whole text.
+func appendUnescaped(b []byte, text string) (_ []byte, rest string, _ error) {
+	switch {
+	case text[0] != '\\':
+		return append(b, text[0]), text[1:], nil
+	case len(text) > 1 && (text[1] == '\'' || text[1] == '"'):
+		return append(b, text[1]), text[2:], nil
+	}
+	r, multibyte, rest, err := strconv.UnquoteChar(text, 0)
+	switch {
+	case err != nil:
+		return b, text, err
+	case multibyte:
+		return utf8.AppendRune(b, r), rest, nil
+	}
+	return append(b, byte(r)), rest, nil
+}
+
+func unknownEscape(word, rest string) error {
+	return errors.Errorf(`%q has an unknown escape at %q: a byte is \xNN, a backslash \\`, Shorten(word), Shorten(rest))
 }

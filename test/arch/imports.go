@@ -69,7 +69,7 @@ var layers = []layer{
 // floors lists the top folders from the cellar to the roof. No package imports from a later folder, so the
 // folders alone show a newcomer what depends on what.
 var floors = []string{
-	"internal", "log", "tuple", "rpc", "proto", "audit", "raft", "scheduler", "kv", "client", "sim",
+	"tuple", "internal", "log", "rpc", "proto", "audit", "raft", "scheduler", "kv", "client", "sim",
 	"replica", "watch", "spool", "services", "local", "cli", "cmd",
 }
 
