@@ -82,9 +82,10 @@ func (r rig) storeID(i int) uint64 {
 // unavailable checks that nothing looks calm while the only region is unavailable.
 func (r rig) unavailable(region uint64) {
 	r.Helper()
-	const headline = "1 of 1 regions unavailable; 2 of 3 stores do not report"
 	out, err := r.try("health")
-	require.EqualError(r, err, headline)
+	require.Error(r, err)
+	headline := err.Error()
+	require.Regexp(r, `^1 of 1 regions unavailable; 2 of 3 stores do not report: store \d+ at \S+, store \d+ at \S+$`, headline)
 	require.Contains(r, out, headline+".\nNext: "+fmt.Sprintf("`shoal ctl --pd %s explain region %d`\n", r.cluster.PD(),
 		region))
 	out, err = r.try("health -o json")

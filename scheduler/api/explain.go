@@ -33,6 +33,8 @@ type Finding struct {
 	Until time.Time `json:"until,omitzero"`
 	// Do is the advice for the administrator; empty if nothing is necessary.
 	Do string `json:"do,omitempty"`
+	// Missing are the stores that the finding reports as silent, or as unreachable for the other stores.
+	Missing []uint64 `json:"missing_stores,omitempty"`
 }
 
 // RegionExplanation explains the state of one region.

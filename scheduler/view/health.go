@@ -126,6 +126,15 @@ func (e *examination) find(level api.Level, since time.Time, next, do, text stri
 	})
 }
 
+// findMissing is find for the risk that some stores are silent or unreachable.
+func (e *examination) findMissing(stores []*cluster.Store, since time.Time, next, do, text string, args ...any) {
+	e.find(api.Risk, since, next, do, text, args...)
+	added := &e.findings[len(e.findings)-1]
+	for _, s := range stores {
+		added.Missing = append(added.Missing, s.ID())
+	}
+}
+
 // conclude sorts the findings by importance, and writes the headline.
 func (e *examination) conclude(at machine.Now) {
 	slices.SortStableFunc(e.findings, func(a, b found) int { return cmp.Compare(a.Level.Rank(), b.Level.Rank()) })
@@ -229,8 +238,8 @@ func (e *examination) regions(v View, q *Requirements, single bool) {
 		s.add(v, q, r)
 		e.noRoom = e.noRoom || q.lacksRoom(r)
 	})
-	e.cutOffStores(v, unheard)
 	e.Unavailable, e.UnderReplicated = s.lost.n, s.short.n
+	e.unreachableStores(v, q, unheard)
 	explain := func(c regionCounts) string { return fmt.Sprintf("shoal ctl explain region %d", c.first) }
 	if s.lost.n > 0 {
 		next := explain(s.lost)
@@ -287,6 +296,7 @@ func (e *examination) stores(all []*cluster.Store, low float64, now time.Time) {
 	missed, full, filling := make(map[uint64]bool), make(map[uint64]bool), make(map[uint64]bool)
 	replaced := make(map[uint64]bool)
 	var since time.Time
+	var silent []*cluster.Store
 	awaited := 0
 	for _, s := range all {
 		if s.Meta.State == metapb.StoreState_Tombstone {
@@ -296,6 +306,7 @@ func (e *examination) stores(all []*cluster.Store, low float64, now time.Time) {
 		switch {
 		case s.Silent(now):
 			e.Silent++
+			silent = append(silent, s)
 			if s.Replaced() {
 				replaced[s.ID()] = true
 			} else if s.MayComeBack() {
@@ -324,8 +335,8 @@ func (e *examination) stores(all []*cluster.Store, low float64, now time.Time) {
 		} else if len(replaced) > 0 && e.Unavailable == 0 { // without a majority, nothing is rebuilt
 			do = "wait: the replicas of " + storeList(replaced) + " are being rebuilt, because a new store has the same address"
 		}
-		e.find(api.Risk, since, next, do, "%d of %d stores %s not report", n, e.Stores,
-			one(n, "does", "do"))
+		e.findMissing(silent, since, next, do, "%d of %d stores %s not report: %s", n, e.Stores, one(n, "does", "do"),
+			withAddresses(silent))
 	}
 	const room = ": free space on the disk, or start another store"
 	if n := len(full); n > 0 {
@@ -404,6 +415,21 @@ func storeList(ids map[uint64]bool) string {
 		words = append(words[:maxListed], "…")
 	}
 	return one(len(ids), "store ", "stores ") + strings.Join(words, ", ")
+}
+
+// maxAddresses is the maximum number of stores that a text names with their addresses.
+const maxAddresses = 3
+
+// withAddresses returns a text that names stores, for a reader who must find their machines.
+func withAddresses(stores []*cluster.Store) string {
+	var words []string
+	for _, s := range stores[:min(len(stores), maxAddresses)] {
+		words = append(words, fmt.Sprintf("store %d at %s", s.ID(), s.Meta.Address))
+	}
+	if len(stores) > maxAddresses {
+		words = append(words, "…")
+	}
+	return strings.Join(words, ", ")
 }
 
 func count(n int, what string) string { return fmt.Sprintf("%d %s", n, one(n, what, what+"s")) }

@@ -3,6 +3,8 @@ package view
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -54,8 +56,14 @@ func (e *examination) noStoreReports(all []*cluster.Store) {
 // store that has just died or just started is not cut off.
 const cutOffAfter = 10 * time.Second
 
-// unheardReplicas counts for each running store the replicas that do not answer their leaders.
-type unheardReplicas map[uint64]int
+// lastAnswerKnown is how exactly a region's report dates the last answer of a replica.
+const lastAnswerKnown = 2 * time.Second
+
+// unheardReplicas counts for each store that counts as running the replicas that do not answer their leaders.
+type unheardReplicas map[uint64]unheard
+
+// unheard counts the replicas of a store that has long continued to report, and of one that has not.
+type unheard struct{ cutOff, stopped int }
 
 func (u unheardReplicas) add(q *Requirements, r *cluster.Region) {
 	for _, d := range r.Down {
@@ -63,24 +71,44 @@ func (u unheardReplicas) add(q *Requirements, r *cluster.Region) {
 		if !q.alive(id) || q.leaderless(r) {
 			continue
 		}
-		s, answered := q.store(id), r.Reported.Add(-time.Duration(d.Seconds)*time.Second)
+		s, answered, n := q.store(id), r.Reported.Add(-time.Duration(d.Seconds)*time.Second), u[id]
 		if min(s.Heard.Sub(answered), s.Heard.Sub(s.Started)) > cutOffAfter {
-			u[id]++
+			n.cutOff++
+		} else if s.Heard.Sub(answered) < lastAnswerKnown {
+			n.stopped++
 		}
+		u[id] = n
 	}
 }
 
-// cutOffStores adds a finding about running stores of which most replicas do not answer their leaders.
-func (e *examination) cutOffStores(v View, unheard unheardReplicas) {
-	cut := make(map[uint64]bool)
-	for id, n := range unheard { // order-free: each store is judged alone
-		if 2*n > Cluster(v, func(c *cluster.Cluster) int { return c.Tally(id).Regions }) {
-			cut[id] = true
+// unreachableStores adds findings about stores that count as running, although their replicas do not answer.
+// Leaders notice a dead store within seconds, and the scheduler only after cluster.DisconnectedAfter. In
+// between, regions would be under-replicated without any cause.
+func (e *examination) unreachableStores(v View, q *Requirements, unheard unheardReplicas) {
+	var cut, stopped []*cluster.Store
+	for _, id := range slices.Sorted(maps.Keys(unheard)) {
+		if n := unheard[id]; 2*n.cutOff > Cluster(v, func(c *cluster.Cluster) int { return c.Tally(id).Regions }) {
+			cut = append(cut, q.store(id))
+		} else if n.stopped > 0 && e.UnderReplicated > 0 {
+			stopped = append(stopped, q.store(id))
 		}
 	}
-	if len(cut) > 0 {
-		e.find(api.Risk, time.Time{}, "shoal ctl region check down-peer",
-			"check the network, the advertised address and the certificate of "+storeList(cut),
-			"%s %s cut off from the other stores", storeList(cut), one(len(cut), "is", "are"))
+	if list := storeList(idsOf(cut)); len(cut) > 0 {
+		e.findMissing(cut, time.Time{}, "shoal ctl region check down-peer",
+			"check the network, the advertised address and the certificate of "+list,
+			"%s %s cut off from the other stores", list, one(len(cut), "is", "are"))
 	}
+	if n := len(stopped); n > 0 {
+		e.findMissing(stopped, time.Time{}, "shoal ctl store",
+			fmt.Sprintf("start %s again if %s not run", storeList(idsOf(stopped)), one(n, "it does", "they do")),
+			"%s %s not answer the other stores", withAddresses(stopped), one(n, "does", "do"))
+	}
+}
+
+func idsOf(stores []*cluster.Store) map[uint64]bool {
+	ids := make(map[uint64]bool)
+	for _, s := range stores {
+		ids[s.ID()] = true
+	}
+	return ids
 }

@@ -60,6 +60,20 @@ func TestHealthNamesAStoreThatIsCutOff(t *testing.T) {
 	}
 }
 
+// Leaders report a dead store's replicas long before the scheduler counts the store as silent.
+func TestHealthNamesAStoreThatHasJustDied(t *testing.T) {
+	c := threeStores()
+	c.Kill(3)
+	c.Run(6*time.Second, nil)
+	r := *c.Term.Cluster.Scan(nil, nil, 1)[0]
+	r.Leader, r.Down = r.OnStore(1), []cluster.DownPeer{{Peer: r.OnStore(3), Seconds: 6}}
+	require.NoError(t, c.Report(&r))
+	h := leader{c}.Health()
+	require.Regexp(t, `store 3 at s3 does not answer the other stores; .* under-replicated`, h.Headline)
+	require.Equal(t, []uint64{3}, h.Findings[0].Missing)
+	require.Equal(t, "start store 3 again if it does not run", h.Findings[0].Do)
+}
+
 func TestHealthNamesAnInterruptedBackup(t *testing.T) {
 	const name, finding = api.BackupBarrier + "a", "an interrupted backup holds gc back"
 	c := threeStores()

@@ -65,14 +65,14 @@ func TestHealthOfLostStores(t *testing.T) {
 	died := c.Now()
 	c.Kill(2)
 	c.Run(cluster.DisconnectedAfter+time.Second, nil)
-	h = look(api.Risk, "10 regions available; 10 of 10 regions under-replicated; 1 of 3 stores does not report",
+	h = look(api.Risk, "10 regions available; 10 of 10 regions under-replicated; 1 of 3 stores does not report: store 2 at s2",
 		next)
 	require.Equal(t, 10, h.UnderReplicated)
 	require.Equal(t, 1, h.Silent)
 
 	c.Kill(3)
 	c.Run(cluster.DisconnectedAfter+time.Second, nil)
-	h = look(api.Unavailable, "10 of 10 regions unavailable; 2 of 3 stores do not report",
+	h = look(api.Unavailable, "10 of 10 regions unavailable; 2 of 3 stores do not report: store 2 at s2, store 3 at s3",
 		next)
 	require.Equal(t, 10, h.Unavailable)
 	require.Zero(t, h.UnderReplicated)
@@ -86,7 +86,7 @@ func TestHealthOfLostStores(t *testing.T) {
 	require.Contains(t, fmt.Sprint(leader{c}.Health().Findings), "check again in 20s")
 	require.NotContains(t, early, "available")
 	c.Run(cluster.DisconnectedAfter+time.Second, nil)
-	look(api.Unavailable, "10 of 10 regions unavailable; 2 of 3 stores do not report", h.Next)
+	look(api.Unavailable, "10 of 10 regions unavailable; 2 of 3 stores do not report: store 2 at s2, store 3 at s3", h.Next)
 
 	c.Revive(2)
 	c.Revive(3)
@@ -119,7 +119,7 @@ func TestHealthOfDrainedStores(t *testing.T) {
 	}
 	c.Run(time.Minute, nil)
 	h := leader{c}.Health()
-	require.Equal(t, "10 of 10 regions unavailable; 2 of 3 stores do not report", h.Headline)
+	require.Equal(t, "10 of 10 regions unavailable; 2 of 3 stores do not report: store 1 at s1, store 2 at s2", h.Headline)
 	require.Equal(t, "`"+h.Next+"` shows what can be done without the lost stores", h.Findings[0].Do)
 	require.Empty(t, h.Findings[1].Do)
 }
