@@ -238,37 +238,19 @@ func (u *usageBetween) keyspace(id uint32) string {
 	return cmp.Or(u.keyspaces[id], fmt.Sprintf("(unknown, ID %d)", id))
 }
 
-// addPrefixes adds the samples by prefix. The samples of a store stand for its whole usage, of which they may
-// be only the latest part.
+// addPrefixes adds the samples by prefix.
 func (u *usageBetween) addPrefixes(add func(owner topOwner, a usage.Amount, seconds float64)) {
-	keys := make(map[uint32][]*sampledKey)
+	var stores []usage.Interval
 	for _, s := range u.stores {
-		var whole, sampled time.Duration
-		for _, c := range s.clients {
-			whole += c.Load()
-		}
-		for _, k := range s.samples {
-			sampled += k.Load()
-		}
-		seconds := s.seconds
-		if whole > sampled {
-			seconds *= float64(sampled) / float64(whole)
-		}
-		for _, k := range s.samples {
-			keys[k.Keyspace] = append(keys[k.Keyspace], &sampledKey{Sample: k, seconds: seconds})
-		}
+		stores = append(stores, usage.Interval{Seconds: s.seconds, Clients: s.clients, Samples: s.samples})
 	}
-	for _, id := range slices.Sorted(maps.Keys(keys)) {
-		divide(keys[id], 0)
-		owner := topOwner{}
+	usage.EachPrefix(stores, func(s usage.Sample, seconds float64) {
+		owner := topOwner{Prefix: form.Escaped.Show(s.Key)}
 		if len(u.keyspaces) > 0 {
-			owner.Keyspace = u.keyspace(id)
+			owner.Keyspace = u.keyspace(s.Keyspace)
 		}
-		for _, k := range keys[id] {
-			owner.Prefix = form.Escaped.Show(k.Key[:k.prefix])
-			add(owner, k.Amount, k.seconds)
-		}
-	}
+		add(owner, s.Amount, seconds)
+	})
 }
 
 // topRows shows the first lines, and adds up the others.

@@ -16,6 +16,7 @@ func (n *Node) describeWithActivity() registration.Store {
 		a := n.server.Activity()
 		a.Syncs, a.Traffic = m.LogWrites(), n.traffic.TakeBusiest()
 		a.CPU, a.Memory = processUsage()
+		a.Disk = n.space.sharedDisk()
 		self.Activity = &a
 		self.Load = n.describeLoad()
 		self.LacksMemory = n.memory.persistsAt(time.Now())

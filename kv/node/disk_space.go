@@ -68,6 +68,15 @@ func (d *diskSpace) addStats(s *pdpb.StoreStats) {
 	}
 }
 
+// sharedDisk identifies the disk whose free space limits the store. It returns 0 if the store's configured
+// capacity is the limit, because no other store takes from that.
+func (d *diskSpace) sharedDisk() uint64 {
+	if state, _, err := d.look(); err != nil || state.Beyond > 0 {
+		return 0
+	}
+	return space.Dir(d.engines.cfg.Storage.DataDir).ID()
+}
+
 // watch reports the disk's usage to the store until ctx ends.
 func (d *diskSpace) watch(ctx context.Context, store *raftstore.Store) {
 	if !d.reserve.On() {

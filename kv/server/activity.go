@@ -23,8 +23,9 @@ func (s *Server) Activity() registration.Activity {
 		Retried:   m.retried.Load(),
 		Conflicts: m.conflicts.prewrite.Load() + m.conflicts.lock.Load() + m.conflicts.deadlock.Load(),
 		Contended: s.contention.take(),
-		Clients:   s.busiest.since(s.Usage()),
 	}
+	used := s.lastUsage.until(s.Usage())
+	a.Clients, a.Prefixes = busiestClients(used), busiestPrefixes(used)
 	a.Slow, a.Uptime = s.slow.latest.list()
 	for of := range methods {
 		a.Failed += m.failures[of].Load()
@@ -43,35 +44,49 @@ func (s *Server) Activity() registration.Activity {
 	return a
 }
 
-// busiestClients compares each report of usage with the previous one.
-type busiestClients struct {
+// lastUsage is the usage at the previous heartbeat.
+type lastUsage struct {
 	mu      sync.Mutex
 	seconds float64
 	totals  map[usage.Client]usage.Amount
 }
 
-// since returns the clients with the most load since the previous call, the busiest first.
-func (b *busiestClients) since(r usage.Report) (list []registration.ClientRate) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	seconds := r.Seconds - b.seconds
-	if seconds <= 0 {
-		return nil
+// until returns the usage between the previous report and this one, and remembers this one.
+func (l *lastUsage) until(r usage.Report) usage.Interval {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	used := usage.Interval{Seconds: r.Seconds - l.seconds}
+	if used.Seconds <= 0 {
+		return usage.Interval{}
 	}
 	totals := make(map[usage.Client]usage.Amount, len(r.Clients))
 	for _, c := range r.Clients {
 		totals[c.Client] = c.Amount
-		if a := c.Since(b.totals[c.Client]); a != (usage.Amount{}) {
-			list = append(list, registration.ClientRate{
-				Client: c.Client, Reads: float64(a.Reads) / seconds, Writes: float64(a.Writes) / seconds,
-				ReadBytes: float64(a.ReadBytes) / seconds, WrittenBytes: float64(a.WrittenBytes) / seconds,
-				Processors: a.Load().Seconds() / seconds,
-			})
+		if c.Amount = c.Since(l.totals[c.Client]); c.Amount != (usage.Amount{}) {
+			used.Clients = append(used.Clients, c)
 		}
 	}
-	b.seconds, b.totals = r.Seconds, totals
+	used.Samples = slices.DeleteFunc(r.Samples, func(s usage.Sample) bool { return s.Seconds <= l.seconds })
+	l.seconds, l.totals = r.Seconds, totals
+	return used
+}
+
+// busiestClients returns the clients with the most load, the busiest first.
+func busiestClients(used usage.Interval) (list []registration.ClientRate) {
+	for _, c := range used.Clients {
+		list = append(list, registration.ClientRate{Client: c.Client, Rates: registration.RatesOf(c.Amount, used.Seconds)})
+	}
 	slices.SortStableFunc(list, func(a, b registration.ClientRate) int { return cmp.Compare(b.Processors, a.Processors) })
 	return list[:min(len(list), registration.MaxClients)]
+}
+
+func busiestPrefixes(used usage.Interval) []registration.PrefixRate {
+	var all []registration.PrefixRate
+	usage.EachPrefix([]usage.Interval{used}, func(s usage.Sample, seconds float64) {
+		rates := registration.RatesOf(s.Amount, seconds)
+		all = append(all, registration.PrefixRate{Keyspace: s.Keyspace, Prefix: s.Key, Rates: rates})
+	})
+	return registration.BusiestPrefixes(all)
 }
 
 // latestSlow keeps the slowest requests since the last heartbeat. Earlier ones stay while there is room,

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/proto/usage"
 )
@@ -32,17 +33,38 @@ func TestActivity(t *testing.T) {
 }
 
 func TestBusiestClientsAreThoseSinceTheLastReport(t *testing.T) {
-	var b busiestClients
+	var last lastUsage
 	report := func(seconds float64, old, young uint64) []registration.ClientRate {
-		return b.since(usage.Report{Seconds: seconds, Clients: []usage.Total{
+		return busiestClients(last.until(usage.Report{Seconds: seconds, Clients: []usage.Total{
 			{Client: usage.Client{Address: "old"}, Amount: usage.Amount{Reads: old}},
 			{Client: usage.Client{Address: "young"}, Amount: usage.Amount{Reads: young}},
-		}})
+		}}))
 	}
 	require.Len(t, report(10, 9000, 0), 1)
 	list := report(20, 9010, 500)
 	require.Equal(t, "young", list[0].Address)
 	require.Equal(t, [2]float64{50, 1}, [2]float64{list[0].Reads, list[1].Reads})
+}
+
+func TestBusiestPrefixesAreThoseSinceTheLastReport(t *testing.T) {
+	began := time.Unix(0, 0)
+	var last lastUsage
+	recorder := usage.NewRecorder(began)
+	report := func(second int, keys ...string) []registration.PrefixRate {
+		now := began.Add(time.Duration(second) * time.Second)
+		for range 10 {
+			for _, key := range keys {
+				recorder.Add(now, usage.Client{}, usage.Amount{Reads: 100}, []byte(key), keyspace.V1)
+			}
+		}
+		return busiestPrefixes(last.until(recorder.Report(now)))
+	}
+	require.Len(t, report(10, "old/1"), 1)
+	list := report(20, "stock/a", "stock/b", "stock/b")
+	require.Len(t, list, 2)
+	require.Equal(t, []any{"stock/b", 200.0, "stock/a", 100.0},
+		[]any{string(list[0].Prefix), list[0].Reads, string(list[1].Prefix), list[1].Reads})
+	require.Empty(t, report(30))
 }
 
 // Neither the log's limit nor a flood of less slow requests hides the slowest one.

@@ -24,8 +24,12 @@ type Activity struct {
 	// CPU is the processor time of the store's process, and Memory its present resident size in bytes.
 	CPU    time.Duration `json:"cpu,omitempty"`
 	Memory uint64        `json:"memory,omitempty"`
+	// Disk is the same for stores that compete for the free space of one file system; otherwise it may be 0.
+	Disk uint64 `json:"disk,omitempty"`
 	// Clients are the at most MaxClients busiest clients since the previous heartbeat.
 	Clients []ClientRate `json:"clients,omitempty"`
+	// Prefixes are the busiest prefixes of keys in the same time.
+	Prefixes []PrefixRate `json:"prefixes,omitempty"`
 	// Slow are the slowest requests since the previous heartbeat, and earlier ones up to MaxSlow.
 	Slow []SlowRequest `json:"slow,omitempty"`
 	// Contended are the keys at which transactions have lost the most time since the previous heartbeat.
@@ -71,12 +75,35 @@ const (
 // ClientRate is a client's usage per second.
 type ClientRate struct {
 	usage.Client
+	Rates
+}
+
+// Rates is usage per second.
+type Rates struct {
 	Reads        float64 `json:"reads"`
 	Writes       float64 `json:"writes"`
 	ReadBytes    float64 `json:"read_bytes"`
 	WrittenBytes float64 `json:"written_bytes"`
 	// Processors is the estimate of usage.Amount.Load.
 	Processors float64 `json:"processors"`
+}
+
+// RatesOf returns the rates of an amount that was used in some seconds.
+func RatesOf(a usage.Amount, seconds float64) Rates {
+	return Rates{
+		Reads: float64(a.Reads) / seconds, Writes: float64(a.Writes) / seconds,
+		ReadBytes: float64(a.ReadBytes) / seconds, WrittenBytes: float64(a.WrittenBytes) / seconds,
+		Processors: a.Load().Seconds() / seconds,
+	}
+}
+
+// Add adds other rates.
+func (r *Rates) Add(o Rates) {
+	r.Reads += o.Reads
+	r.Writes += o.Writes
+	r.ReadBytes += o.ReadBytes
+	r.WrittenBytes += o.WrittenBytes
+	r.Processors += o.Processors
 }
 
 // SlowRequest is a request that took at least the store's slow-log-threshold. It has no key.

@@ -70,6 +70,10 @@ type Column struct {
 	Read        []uint64 `json:"read"`
 	Write       []uint64 `json:"write"`
 	Unavailable []int    `json:"unavailable,omitempty"`
+	// Spans are the ranges with traffic that overlap several rows, such as a region before its split. Nothing
+	// shows which of these rows had the traffic. Each span is its first row, the row after its last, and its
+	// bytes per second of reads and of writes.
+	Spans [][4]uint64 `json:"spans,omitempty"`
 }
 
 // heatMap gives samples common rows, chosen evenly from all their boundaries.
@@ -106,6 +110,9 @@ func project(ranges []Range, rows []string) *Column {
 		end := first + 1
 		for end < len(rows) && (i+1 == len(ranges) || rows[end] < ranges[i+1].Start) {
 			end++
+		}
+		if end-first > 1 && r.Read+r.Write > 0 {
+			c.Spans = append(c.Spans, [4]uint64{uint64(first), uint64(end), uint64(r.Read), uint64(r.Write)})
 		}
 		for row := first; row < end; row++ {
 			c.Read[row] += uint64(r.Read) / uint64(end-first)

@@ -105,6 +105,8 @@ type Report struct {
 	Disk uint64
 	// Activity is nil from a store of an earlier release.
 	Activity *registration.Activity
+	// cpu is the number of processors that the store has used since its previous report; nil if unknown.
+	cpu *float64
 }
 
 // SlowRequest is a slow request with its time and store.
@@ -180,6 +182,9 @@ func (h *History) Add(r Report) {
 	continues := known && before.Start == r.Start
 	if continues && a != nil && b != nil && a.Uptime < b.Uptime+time.Millisecond {
 		return // a repeated or overtaken heartbeat
+	}
+	if continues && a != nil && b != nil {
+		r.cpu = new(max(0, a.CPU-b.CPU).Seconds() / (a.Uptime - b.Uptime).Seconds())
 	}
 	h.latest[r.Store] = r
 	h.addContention(r)
@@ -324,31 +329,4 @@ func (h *History) Expire(now time.Time) {
 	maps.DeleteFunc(h.chunks, func(id chunkID, _ *chunk) bool { return id.expired(now) })
 	h.expireContention(now)
 	maps.DeleteFunc(h.latest, func(_ uint64, r Report) bool { return now.Sub(r.At).Abs() > time.Hour })
-}
-
-// currentFor is the time for which a store's report of its clients and regions counts as current.
-const currentFor = 20 * time.Second
-
-// Clients returns the at most n busiest clients of all stores' latest heartbeats, the busiest first.
-func (h *History) Clients(now time.Time, n int) []registration.ClientRate {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	sums := make(map[usage.Client]registration.ClientRate)
-	for _, r := range h.latest {
-		if r.Activity == nil || now.Sub(r.At) > currentFor {
-			continue
-		}
-		for _, c := range r.Activity.Clients {
-			s := sums[c.Client]
-			sums[c.Client] = registration.ClientRate{
-				Client: c.Client, Reads: s.Reads + c.Reads, Writes: s.Writes + c.Writes, ReadBytes: s.ReadBytes + c.ReadBytes,
-				WrittenBytes: s.WrittenBytes + c.WrittenBytes, Processors: s.Processors + c.Processors,
-			}
-		}
-	}
-	list := slices.SortedFunc(maps.Values(sums), func(a, b registration.ClientRate) int {
-		return cmp.Or(cmp.Compare(b.Processors, a.Processors), cmp.Compare(a.Certificate, b.Certificate),
-			cmp.Compare(a.Address, b.Address), cmp.Compare(a.Keyspace, b.Keyspace))
-	})
-	return list[:min(len(list), n)]
 }

@@ -168,7 +168,7 @@ func TestHeatMap(t *testing.T) {
 	h.Sample(at(21), []Range{{Read: 999}})
 	h.Sample(at(26), []Range{{Read: 5}, {Start: "m", Unavailable: true}, {Start: "t", Write: 9}})
 	require.Equal(t, HeatMap{Start: []string{"", "6d", "74"}, Columns: []*Column{
-		{Read: []uint64{100, 0, 0}, Write: []uint64{0, 30, 30}},
+		{Read: []uint64{100, 0, 0}, Write: []uint64{0, 30, 30}, Spans: [][4]uint64{{1, 3, 0, 60}}},
 		nil,
 		{Read: []uint64{5, 0, 0}, Write: []uint64{0, 0, 9}, Unavailable: []int{1}},
 	}}, h.Charts(at(200), Query{From: at(0), To: at(29)}).Heat)

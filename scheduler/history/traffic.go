@@ -16,14 +16,12 @@ type Traffic struct {
 
 // Traffic returns the present traffic.
 func (h *History) Traffic(now time.Time) Traffic {
-	h.mu.Lock()
-	defer h.mu.Unlock()
 	t := Traffic{make(map[uint64]registration.RegionRate), make(map[uint64]uint64)}
-	for store, r := range h.latest {
-		if r.Activity == nil || r.Activity.Traffic == nil || now.Sub(r.At) > currentFor {
+	for r := range h.current(now) {
+		if r.Activity.Traffic == nil {
 			continue
 		}
-		t.others[store] = r.Activity.Traffic.Others
+		t.others[r.Store] = r.Activity.Traffic.Others
 		for _, rate := range r.Activity.Traffic.Busiest { // several stores may have served a region
 			sum := t.busiest[rate.ID]
 			t.busiest[rate.ID] = registration.RegionRate{ID: rate.ID, Read: sum.Read + rate.Read, Write: sum.Write + rate.Write}

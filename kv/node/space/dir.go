@@ -1,6 +1,8 @@
 package space
 
 import (
+	"fmt"
+	"hash/fnv"
 	"os"
 	"path/filepath"
 
@@ -23,6 +25,23 @@ func (d Dir) Size() (capacity, free uint64, err error) {
 		return 0, 0, errors.Annotatef(err, "ask for the space of %s", string(d))
 	}
 	return fs.Blocks * uint64(fs.Bsize), fs.Bavail * uint64(fs.Bsize), nil
+}
+
+// ID returns a number that is the same for the directories of one file system of one machine; 0 if it is
+// unknown. Containers have their own host names, but share the boot ID and the devices of their kernel.
+func (d Dir) ID() uint64 {
+	var s unix.Stat_t
+	if unix.Stat(string(d), &s) != nil {
+		return 0
+	}
+	machine, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	if err != nil {
+		name, _ := os.Hostname() // without it, the device alone decides
+		machine = []byte(name)
+	}
+	id := fnv.New64a()
+	fmt.Fprint(id, string(machine), s.Dev)
+	return id.Sum64()
 }
 
 // Held implements Disk.

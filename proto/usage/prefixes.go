@@ -1,20 +1,57 @@
-package ctl
+package usage
 
 import (
 	"cmp"
+	"maps"
 	"slices"
-
-	"github.com/shoal-kv/shoal/proto/usage"
+	"time"
 )
 
 // Keys have a structure that only their programs know, such as user:123:name or img/2024/a.jpg. So the
-// prefixes in the table of `top` come from the load itself: a prefix is extended by the next word of its keys
-// while few words have most of its load. The prefix user: remains if all users are alike, and user:123:
-// appears if this user is busy.
+// prefixes in `shoal ctl top` and in the dashboard come from the load itself: a prefix is extended by the
+// next word of its keys while few words have most of its load. The prefix user: remains if all users are
+// alike, and user:123: appears if this user is busy.
+
+// Interval is the usage of one store between two reports.
+type Interval struct {
+	Seconds float64
+	Clients []Total
+	Samples []Sample
+}
+
+// EachPrefix calls add for each sample, with its key cut to the prefix that stands for it, and with the time
+// in which its amount was used. The samples of a store stand for its whole usage, of which they may be only
+// the latest part.
+func EachPrefix(stores []Interval, add func(s Sample, seconds float64)) {
+	keys := make(map[uint32][]*sampledKey)
+	for _, s := range stores {
+		var whole, sampled time.Duration
+		for _, c := range s.Clients {
+			whole += c.Load()
+		}
+		for _, k := range s.Samples {
+			sampled += k.Load()
+		}
+		seconds := s.Seconds
+		if whole > sampled {
+			seconds *= float64(sampled) / float64(whole)
+		}
+		for _, k := range s.Samples {
+			keys[k.Keyspace] = append(keys[k.Keyspace], &sampledKey{Sample: k, seconds: seconds})
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(keys)) {
+		divide(keys[id], 0)
+		for _, k := range keys[id] {
+			k.Key = k.Key[:k.prefix]
+			add(k.Sample, k.seconds)
+		}
+	}
+}
 
 // sampledKey is a sample with the time in which it was taken.
 type sampledKey struct {
-	usage.Sample
+	Sample
 	seconds float64
 	// prefix is the length of the prefix that stands for the key.
 	prefix int
