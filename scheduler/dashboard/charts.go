@@ -40,7 +40,19 @@ func charts(s Source, r *http.Request) (any, error) {
 		return nil, err
 	}
 	q := history.Query{From: time.UnixMilli(from), To: time.UnixMilli(to), Store: uint64(store)}
-	return s.History().Charts(now, q), nil
+	shown := chartsJSON{s.History().Charts(now, q), newPrinter(s.Overview(1))}
+	for _, start := range shown.Heat.Start {
+		shown.Printed.addBoundary(fromHex(start))
+	}
+	for _, e := range shown.Events {
+		shown.Printed.addSentences(e.Text, e.Detail)
+	}
+	return shown, nil
+}
+
+type chartsJSON struct {
+	*history.Charts
+	Printed *printer `json:"printed"`
 }
 
 // large parses an optional ID, or a time in milliseconds of unix time.
@@ -66,10 +78,29 @@ type Tables struct {
 type tablesJSON struct {
 	Tables
 	Clients    []registration.ClientRate `json:"clients"`
+	Prefixes   []prefixJSON              `json:"prefixes"`
 	Contention api.Contention            `json:"contention"`
+	Printed    *printer                  `json:"printed"`
+}
+
+type prefixJSON struct {
+	Keyspace uint32 `json:"keyspace"`
+	Prefix   hexKey `json:"prefix"`
+	registration.Rates
 }
 
 func tables(s Source, _ *http.Request) (any, error) {
 	h, now := s.History(), s.Now().Wall
-	return tablesJSON{s.Tables(), h.Clients(now, shownClients), h.Contention(now, shownKeys)}, nil
+	shown := tablesJSON{
+		Tables: s.Tables(), Clients: h.Clients(now, shownClients), Prefixes: []prefixJSON{},
+		Contention: h.Contention(now, shownKeys), Printed: new(printer),
+	}
+	for _, p := range h.Prefixes(now) {
+		shown.Prefixes = append(shown.Prefixes, prefixJSON{p.Keyspace, p.Prefix, p.Rates})
+		shown.Printed.addKey(p.Prefix)
+	}
+	for _, k := range shown.Contention.Keys {
+		shown.Printed.addKey(fromHex(k.Key))
+	}
+	return shown, nil
 }

@@ -10,9 +10,12 @@
 //	strip         a range of the key space in at most ?buckets= pieces, and the regions with the most traffic
 //	              in it (strip.go)
 //	region/{id}   all about one region
+//	locate        the same for the region of a ?key= as people write it (keys.go)
 //	events        recent events
 //	history       the charts of a time range (charts.go), which recorder.go and package history record
-//	tables        schedulers, keyspaces, the busiest clients and contended keys
+//	tables        schedulers, keyspaces, the busiest clients and prefixes, and contended keys
+//
+// Keys are in hexadecimal digits. Each answer also lists them as `shoal ctl` prints them (keys.go).
 //
 // The data comes from a Source, which is the leading scheduler's view; every member serves the page itself.
 // The handler reads the regions one page at a time, and aggregates them without holding the lock that guards
@@ -84,6 +87,8 @@ type Overview struct {
 	Version string
 	// Data is the kind of data that the cluster holds; empty until the first write.
 	Data registration.Data
+	// KeyspaceNames has the names by ID.
+	KeyspaceNames map[uint32]string
 	// Regions is the number of known regions; Heard is the number that have reported to this leader.
 	Regions, Heard int
 	// Halted is true if an administrator has stopped scheduling.
@@ -126,10 +131,11 @@ func New(source func() Source) *Handler {
 	h.mux.HandleFunc("GET "+Path, servePage)
 	h.mux.HandleFunc("GET "+Path+"/{$}", servePage)
 	h.serve("overview", func(s Source, _ *http.Request) (any, error) {
-		return overviewOf(s.Health(), s.Overview(shownHistory)), nil
+		return overviewOf(s), nil
 	})
 	h.serve("strip", h.strip)
 	h.serve("region/{id}", region)
+	h.serve("locate", locate)
 	h.serve("events", listEvents)
 	h.serve("history", charts)
 	h.serve("tables", tables)
@@ -204,7 +210,7 @@ func region(s Source, r *http.Request) (any, error) {
 			fmt.Sprintf("region %d is not known: it was merged into another, or never was", id),
 		}
 	}
-	return regionOf(found), nil
+	return regionOf(s, found), nil
 }
 
 func listEvents(s Source, r *http.Request) (any, error) {
@@ -212,5 +218,5 @@ func listEvents(s Source, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return eventsOf(s.Events(limit)), nil
+	return eventsOf(s, limit), nil
 }

@@ -83,7 +83,7 @@ func TestPageIsSelfContained(t *testing.T) {
 
 func TestNobodyLeads(t *testing.T) {
 	s := serve(t, func() dashboard.Source { return nil })
-	for _, path := range []string{"overview", "strip", "events", "region/1", "history", "tables"} {
+	for _, path := range []string{"overview", "strip", "events", "region/1", "locate", "history", "tables"} {
 		res, body := get(t, s.URL+dashboard.API+path)
 		require.Equal(t, 503, res.StatusCode)
 		require.Equal(t, "\"not leader\"\n", body)
@@ -157,7 +157,7 @@ func TestStripFoldsRegions(t *testing.T) {
 			require.Equal(t, hex.EncodeToString(first.Meta.StartKey), b.Start)
 			most := 0
 			for _, r := range f.regions[next : next+b.N] {
-				most = max(most, int(r.Flow.Read.Bytes))
+				most = max(most, int(r.Load.BytesRead))
 			}
 			require.Equal(t, most, b.ReadMost)
 			require.Equal(t, b.N*90<<20, b.Size)
@@ -167,7 +167,7 @@ func TestStripFoldsRegions(t *testing.T) {
 		require.Equal(t, n, next)
 		all := 0
 		for _, r := range f.regions {
-			all += int(r.Flow.Read.Bytes)
+			all += int(r.Load.BytesRead)
 		}
 		require.Equal(t, all, read)
 		require.Equal(t, 1, leaderless)
@@ -177,8 +177,8 @@ func TestStripFoldsRegions(t *testing.T) {
 
 func TestStripNamesTheHottest(t *testing.T) {
 	f := newFake(500)
-	f.regions[123].Flow.Read.Bytes = 1 << 30
-	f.regions[321].Flow.Write.Bytes = 1 << 29
+	f.regions[123].Load.BytesRead = 1 << 30
+	f.regions[321].Load.BytesWritten = 1 << 29
 	s := serve(t, func() dashboard.Source { return f })
 	got := shows[strip](t, s.URL+dashboard.API+"strip")
 	require.Len(t, got.Hottest, 8)
@@ -254,7 +254,7 @@ func TestRegionAndEvents(t *testing.T) {
 
 // The recorder adds silent stores, the key space, lasting events, and changes of the health to the history.
 func TestRecorder(t *testing.T) {
-	f := newFake(10)
+	f := newFake(10).idle()
 	f.regions[5].Load.BytesWritten, f.regions[5].Load.Seconds = 6000, 60
 	var r dashboard.Recorder
 	r.Record(f)
@@ -274,7 +274,7 @@ func TestRecorder(t *testing.T) {
 // A region reports a burst up to a minute after its end. The heat map follows the stores' heartbeats, except
 // for stores that list no regions, and for regions beyond the end of a list.
 func TestHeatIsDrawnWhenItHappened(t *testing.T) {
-	f := newFake(5)
+	f := newFake(5).idle()
 	for _, r := range f.regions[:3] { // stores 1, 2 and 3 lead them
 		r.Load.BytesWritten, r.Load.Seconds = 6000, 60
 	}
@@ -310,16 +310,18 @@ func TestWrongQuestions(t *testing.T) {
 	f := newFake(10)
 	s := serve(t, func() dashboard.Source { return f })
 	for path, want := range map[string]string{
-		"strip?buckets=1":      `400 "buckets \"1\" must be a number from 2 to 1000"`,
-		"strip?buckets=1001":   `400 "buckets \"1001\" must be a number from 2 to 1000"`,
-		"strip?start=xy":       `400 "start \"xy\" must be hexadecimal digits"`,
-		"strip?end=abc":        `400 "end \"abc\" must be hexadecimal digits"`,
-		"events?limit=0":       `400 "limit \"0\" must be a number from 1 to 1000"`,
-		"history?minutes=1441": `400 "minutes \"1441\" must be a number from 1 to 1440"`,
-		"history?from=5&to=5":  `400 "from 5 must be before to 5"`,
-		"history?store=-1":     `400 "store \"-1\" must be a number below 2^53"`,
-		"region/x":             `400 "region \"x\" must be a number"`,
-		"region/99":            `404 "region 99 is not known: it was merged into another, or never was"`,
+		"strip?buckets=1":         `400 "buckets \"1\" must be a number from 2 to 1000"`,
+		"strip?buckets=1001":      `400 "buckets \"1001\" must be a number from 2 to 1000"`,
+		"strip?start=xy":          `400 "start \"xy\" must be hexadecimal digits"`,
+		"strip?end=abc":           `400 "end \"abc\" must be hexadecimal digits"`,
+		"events?limit=0":          `400 "limit \"0\" must be a number from 1 to 1000"`,
+		"history?minutes=1441":    `400 "minutes \"1441\" must be a number from 1 to 1440"`,
+		"history?from=5&to=5":     `400 "from 5 must be before to 5"`,
+		"history?store=-1":        `400 "store \"-1\" must be a number below 2^53"`,
+		"locate":                  `400 "the key is empty"`,
+		"locate?key=a&keyspace=x": `400 "keyspace \"x\" must be a number from 0 to 16777214"`,
+		"region/x":                `400 "region \"x\" must be a number"`,
+		"region/99":               `404 "region 99 is not known: it was merged into another, or never was"`,
 	} {
 		res, body := get(t, s.URL+dashboard.API+path)
 		require.Equal(t, want, res.Status[:4]+strings.TrimSpace(body), path)

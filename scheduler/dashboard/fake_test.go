@@ -13,6 +13,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/proto/memcomparable"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
@@ -142,7 +143,7 @@ func newFake(n int) *fake {
 			m.Peers = append(m.Peers, &metapb.Peer{Id: 100*m.Id + s, StoreId: s})
 		}
 		r := &cluster.Region{Meta: m, Leader: m.Peers[i%3], Term: 6, Load: cluster.Load{Size: 90 << 20, Keys: 1000}}
-		r.Flow.Read.Bytes, r.Flow.Write.Bytes = uint32(i%50)<<10, uint32(i%7)<<10
+		r.Load.BytesRead, r.Load.BytesWritten, r.Load.Seconds = uint64(i%50)<<10, uint64(i%7)<<10, 1
 		f.regions = append(f.regions, r)
 	}
 	f.regions[2].Pending = f.regions[2].Meta.Peers[:1]
@@ -169,6 +170,25 @@ func newFake(n int) *fake {
 	}
 	return f
 }
+
+// idle ends the traffic of all regions.
+func (f *fake) idle() *fake {
+	for _, r := range f.regions {
+		r.Load.BytesRead, r.Load.BytesWritten = 0, 0
+	}
+	return f
+}
+
+// divide makes the cluster hold a kind of data, and sets the boundaries of its first regions.
+func (f *fake) divide(data registration.Data, boundaries ...string) *fake {
+	f.overview.Data = data
+	for i, key := range boundaries {
+		f.regions[i].Meta.EndKey, f.regions[i+1].Meta.StartKey = []byte(key), []byte(key)
+	}
+	return f
+}
+
+func encoded(key string) string { return string(memcomparable.Encode(nil, []byte(key))) }
 
 func formOf(s *cluster.Store, regions int) api.Store {
 	var form api.Store

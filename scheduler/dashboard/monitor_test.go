@@ -2,11 +2,13 @@ package dashboard_test
 
 import (
 	"context"
-	"crypto/x509"
-	"crypto/x509/pkix"
+	"crypto/tls"
 	"encoding/hex"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -24,37 +26,67 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/httpapi"
 )
 
-// The guard finds keys by the names of their fields, so a field with another name would reveal them.
-func TestAMonitorSeesNoKey(t *testing.T) {
+// guarded serves the page with TLS and enforced grants. It returns the URL of a proxy for each of the
+// certificates "member" and "ops", which has only the right monitor. A browser then needs no certificate.
+func guarded(t *testing.T, f *fake) (member, ops string) {
 	a, err := authority.Open(t.TempDir())
 	require.NoError(t, err)
-	files, err := a.Issue("member")
-	require.NoError(t, err)
-	security, err := rpc.NewSecurity(files, zap.NewNop())
-	require.NoError(t, err)
+	securityOf := func(name string) rpc.Security {
+		files, err := a.Issue(name, "127.0.0.1")
+		require.NoError(t, err)
+		security, err := rpc.NewSecurity(files, zap.NewNop())
+		require.NoError(t, err)
+		return security
+	}
+	own := securityOf("member")
 	table := access.Table{Mode: access.Enforced, Grants: []access.Grant{{Certificate: "ops", Right: access.Monitor}}}
-	f := newFake(10)
+	s := httptest.NewUnstartedServer(audit.Guard{
+		Classes: httpapi.Classes(), Security: own,
+		Rules:  func(context.Context) (*access.Rules, error) { return table.Rules(nil), nil },
+		Denied: func(rpc.Origin, *access.DeniedError, bool) {},
+		Refuse: func(w http.ResponseWriter, code int, err error) { http.Error(w, err.Error(), code) },
+	}.Handler(dashboard.New(func() dashboard.Source { return f })))
+	certificate, err := tls.LoadX509KeyPair(own.Files().Cert, own.Files().Key)
+	require.NoError(t, err)
+	s.TLS = &tls.Config{Certificates: []tls.Certificate{certificate}, ClientAuth: tls.RequireAnyClientCert}
+	s.StartTLS()
+	t.Cleanup(s.Close)
+	proxy := func(as rpc.Security) string {
+		h := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "https", Host: s.Listener.Addr().String()})
+		h.Transport = as.Transport()
+		front := httptest.NewServer(h)
+		t.Cleanup(front.Close)
+		return front.URL
+	}
+	return proxy(own), proxy(securityOf("ops"))
+}
+
+// The guard finds keys by the names of their fields, so a field with another name would reveal them.
+func TestAMonitorSeesNoKey(t *testing.T) {
+	f := newFake(10).divide(registration.TxnData)
+	f.events[0].Detail = fmt.Sprintf("at key %X", encoded("secret/"))
 	new(dashboard.Recorder).Record(f)
 	f.overview.Wall = wall.Add(time.Minute)
-	f.history.Add(history.Report{At: wall, Store: 9, Activity: &registration.Activity{
+	f.history.Add(history.Report{At: f.overview.Wall, Store: 9, Activity: &registration.Activity{
 		Contended: []registration.ContendedKey{{Key: []byte("stock/"), Conflicts: 1}},
+		Prefixes:  []registration.PrefixRate{{Prefix: []byte("stock/a")}},
 	}})
-	h := audit.Guard{
-		Classes: httpapi.Classes(), Security: security,
-		Rules: func(context.Context) (*access.Rules, error) { return table.Rules(nil), nil },
-	}.Handler(dashboard.New(func() dashboard.Source { return f }))
+	member, ops := guarded(t, f)
 	answer := func(caller, path string) string {
-		r, w := httptest.NewRequest("GET", "https://scheduler"+dashboard.API+path, nil), httptest.NewRecorder()
-		r.TLS.PeerCertificates = []*x509.Certificate{{Subject: pkix.Name{CommonName: caller}}}
-		h.ServeHTTP(w, r)
-		require.Equal(t, http.StatusOK, w.Code, path)
-		return strings.ToLower(w.Body.String()) // the HTTP API writes hex in upper case
+		res, body := get(t, caller+dashboard.API+path)
+		require.Equal(t, http.StatusOK, res.StatusCode, path)
+		return strings.ToLower(body) // the HTTP API writes hex in upper case
 	}
 	for path, key := range map[string]string{
-		"history": "k000", "strip": "k000", "region/3": "k000", "overview": "order/", "tables": "stock/",
+		"history": "k000", "strip": "k000", "region/3": "k000", "overview": "order/", "tables": "stock/", "events": "secret/",
 	} {
-		require.Contains(t, answer("member", path), hex.EncodeToString([]byte(key)), path)
-		require.NotContains(t, answer("ops", path), hex.EncodeToString([]byte(key)), path)
+		for _, shown := range []string{key, hex.EncodeToString([]byte(key))} {
+			require.Contains(t, answer(member, path), shown, path)
+			require.NotContains(t, answer(ops, path), shown, path)
+		}
 	}
-	require.Contains(t, answer("ops", "tables"), "clients")
+	require.Contains(t, answer(ops, "tables"), "clients")
+	answer(member, "locate?key=a")
+	res, _ := get(t, ops+dashboard.API+"locate?key=a")
+	require.Equal(t, http.StatusForbidden, res.StatusCode, "repeated lookups would find the boundaries")
 }

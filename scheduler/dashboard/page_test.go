@@ -4,18 +4,15 @@ package dashboard_test
 
 import (
 	"context"
-	"encoding/hex"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/dashboard"
 	"github.com/shoal-kv/shoal/scheduler/history"
@@ -98,38 +95,6 @@ func TestDiagnosisNeedsNoHistory(t *testing.T) {
 	require.Contains(t, b.Text("health"), "3000 regions available")
 }
 
-// TestBoundariesAreUsersKeys checks how the page shows a boundary in each kind of cluster. A raw key may look
-// like a transactional one.
-func TestBoundariesAreUsersKeys(t *testing.T) {
-	b := browser.New(t)
-	f := newFake(10)
-	b.Open(serve(t, func() dashboard.Source { return f }).URL+"/dashboard", 1440, 800, "light")
-	b.Becomes(`document.querySelectorAll("#stores tbody tr").length === 4`)
-	encoded, part := hex.EncodeToString(keys.EncodeBytes(nil, []byte("order/17\\\xff"))), hex.EncodeToString([]byte("order"))
-	for _, tc := range []struct {
-		data       registration.Data
-		key, other string
-	}{
-		{registration.RawData, `order/17\xff\x5c\xff\x00\x00\x00\x00\x00\x00\xf9`, "order"},
-		{registration.TxnData, `order/17\x5c\xff`, "(stored as) order"},
-		{"", `order/17\x5c\xff`, "order"},
-	} {
-		// One call does both: between two calls, the page's next request could set data again.
-		require.Equal(t, tc.key, b.Eval(fmt.Sprintf(`data = %q, words(%q)`, tc.data, encoded)), tc.data)
-		require.Equal(t, tc.other, b.Eval(fmt.Sprintf(`data = %q, words(%q)`, tc.data, part)), tc.data)
-	}
-	for key, want := range map[string]string{
-		"r\x00\x00\x01user/1": "shop: user/1", "x\x00\x00\x01": "shop: (first transactional key)",
-		"r\x00\x00\x02": "shop: (end)", "x\x00\x00\x07a": "keyspace 7: a", "table": "table",
-	} {
-		require.Equal(t, want, b.Eval(fmt.Sprintf(`data = "keyspaces", keyspaceNames = new Map([[1, "shop"]]), words("%x")`,
-			keys.EncodeBytes(nil, []byte(key)))))
-	}
-	require.Equal(t, "(hidden)", b.Eval(`words("3F3F")`))
-	require.Equal(t, `split at 'order/17\x5c\xff', not 0011223344556677889900`, b.Eval(fmt.Sprintf(
-		`data = "transactional", told("split at %s, not 0011223344556677889900")`, strings.ToUpper(encoded))))
-}
-
 func TestOperatorsAndTroublesArePlain(t *testing.T) {
 	b, f := browser.New(t), newFake(10)
 	f.regions[6].Meta.Peers[0].StoreId = 4 // stores 4 and 5 are down
@@ -168,7 +133,6 @@ func tryStrip(t *testing.T, b *browser.Browser) {
 	b.Eval(key + `("Home")`)
 	b.Eval(key + `("Enter")`)
 	b.Becomes(`!document.getElementById("out").hidden && strip.buckets.every(b => b.n === 1)`)
-	b.Eval(key + `("ArrowRight")`)
 	b.Eval(key + `("ArrowRight")`)
 	b.Eval(key + `("ArrowRight")`)
 	b.Becomes(`document.getElementById("pickedTitle").textContent === "Region 3" && document.getElementById("picked").innerText.includes("no store may take a replica")`)

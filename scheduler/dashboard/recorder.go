@@ -43,11 +43,11 @@ func (r *Recorder) Record(s Source) {
 			h.Silent(store.ID(), o.Wall.Add(-silence), o.Wall)
 		}
 	}
-	if buckets := makeStrip(s, h.Traffic(o.Wall), nil, nil, history.MaxRanges).Buckets; len(buckets) > 0 {
+	if buckets := makeStrip(s, o, nil, nil, history.MaxRanges).Buckets; len(buckets) > 0 {
 		ranges := make([]history.Range, len(buckets))
 		for i, b := range buckets {
 			ranges[i] = history.Range{
-				Start: string(b.Start), Read: b.latestRead, Write: b.latestWrite, Unavailable: b.Unavailable > 0,
+				Start: string(b.Start), Read: float32(b.Read), Write: float32(b.Write), Unavailable: b.Unavailable > 0,
 			}
 		}
 		h.Sample(o.Wall.Add(-trafficAge), ranges)

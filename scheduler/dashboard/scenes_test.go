@@ -42,6 +42,7 @@ func (s scene) fake() *fake {
 	f.overview.Data, f.overview.Stores = registration.KeyspaceData, nil
 	f.health = api.Health{Level: api.Well, Headline: fmt.Sprintf("%d regions available; %d stores up", s.regions, s.stores)}
 	f.tables.Keyspaces = []api.Keyspace{{ID: 1, Name: "shop", State: api.KeyspaceEnabled}}
+	f.overview.KeyspaceNames = map[uint32]string{1: "shop"}
 	f.tables.Keyspaces[0].Usage.Size, f.tables.Keyspaces[0].Limits.Space = 20<<30, 50<<30
 	f.tables.Schedulers = []api.MemberHealth{{Name: "scheduler-1", Health: !s.sick}}
 	f.events = f.events[:1]
@@ -108,6 +109,7 @@ func (s scene) report(h *history.History, id uint64) {
 		total.Clients = []registration.ClientRate{
 			{Client: usage.Client{Certificate: markup, Keyspace: 1}, Reads: 2500, Writes: 800, Processors: 0.3},
 		}
+		total.Prefixes = []registration.PrefixRate{{Keyspace: 1, Prefix: []byte("cart/" + markup), Reads: 400, Processors: 0.1}}
 		total.Contended = []registration.ContendedKey{
 			{Keyspace: 1, Key: []byte("stock/" + markup), Region: 7, Conflicts: 3, Waits: 20, Waited: 5 * time.Second},
 		}

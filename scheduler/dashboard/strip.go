@@ -11,9 +11,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 
-	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
-	"github.com/shoal-kv/shoal/scheduler/history"
 )
 
 const (
@@ -34,6 +32,7 @@ type stripJSON struct {
 	Regions int          `json:"regions"`
 	Buckets []bucket     `json:"buckets"`
 	Hottest []regionLoad `json:"hottest"`
+	Printed *printer     `json:"printed"`
 }
 
 // bucket is one piece: some adjacent regions.
@@ -49,8 +48,8 @@ type bucket struct {
 	// most traffic, so that one hot region is visible among a thousand cold ones.
 	Read      uint64 `json:"read"`
 	Write     uint64 `json:"write"`
-	ReadMost  uint32 `json:"read_most"`
-	WriteMost uint32 `json:"write_most"`
+	ReadMost  uint64 `json:"read_most"`
+	WriteMost uint64 `json:"write_most"`
 	BothMost  uint64 `json:"both_most"`
 	// Unavailable is the number of regions without a majority of living replicas, and Leaderless of those
 	// without a known leader. Down is the number of regions with a peer that does not answer its leader, and
@@ -64,9 +63,6 @@ type bucket struct {
 	Degraded int `json:"degraded,omitempty"`
 	// Holes is the number of ranges before regions of this bucket for which no region has been reported.
 	Holes int `json:"holes,omitempty"`
-	// latestRead and latestWrite are the traffic in the latest reports of the available regions. Read and Write
-	// are moving averages, which would blur the heat map by minutes.
-	latestRead, latestWrite float32
 }
 
 // regionLoad is a region with its traffic.
@@ -77,10 +73,6 @@ type regionLoad struct {
 	loadJSON
 }
 
-func (l *regionLoad) flow() uint64 { return flowOf(l.Read, l.Write) }
-
-func flowOf(read, write cluster.Rate) uint64 { return uint64(read.Bytes) + uint64(write.Bytes) }
-
 // hexKey is a key in hexadecimal digits.
 type hexKey []byte
 
@@ -90,42 +82,34 @@ func (k hexKey) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, k),
 // fold creates a strip from regions in key order, without knowing their number in advance: when all buckets
 // are used, it merges each pair into one.
 type fold struct {
-	alive   func(store uint64) bool
-	traffic history.Traffic
-	most    int // an even number
-	width   int // regions per bucket
-	strip   stripJSON
-	end     []byte
-	begun   bool
+	present
+	most  int // an even number
+	width int // regions per bucket
+	strip stripJSON
+	end   []byte
+	begun bool
 }
 
-func newFold(alive func(store uint64) bool, most int) *fold {
+func newFold(p present, most int) *fold {
 	return &fold{
-		alive: alive, most: max(2, most&^1), width: 1, strip: stripJSON{Buckets: []bucket{}, Hottest: []regionLoad{}},
+		present: p, most: max(2, most&^1), width: 1, strip: stripJSON{Buckets: []bucket{}, Hottest: []regionLoad{}},
 	}
 }
 
 func (f *fold) add(r *cluster.Region) {
-	one := bucketOf(r)
-	if _, voters := r.LostQuorum(f.alive); voters > 0 {
+	load := f.load(r)
+	one := bucketOf(r, load)
+	if !f.available(r) {
 		one.Unavailable = 1
-	} else {
-		if slices.ContainsFunc(r.Meta.Peers, func(p *metapb.Peer) bool { return !f.alive(p.StoreId) }) {
-			one.Degraded = 1
-		}
-		rate := registration.RegionRate{ID: r.ID()}
-		if l := r.Load; l.Seconds > 0 {
-			rate.Read, rate.Write = l.BytesRead/l.Seconds, l.BytesWritten/l.Seconds
-		}
-		rate = f.traffic.Of(rate, r.LeaderStore())
-		one.latestRead, one.latestWrite = float32(rate.Read), float32(rate.Write)
+	} else if slices.ContainsFunc(r.Meta.Peers, func(p *metapb.Peer) bool { return !f.alive(p.StoreId) }) {
+		one.Degraded = 1
 	}
 	if f.begun && !bytes.Equal(f.end, r.Meta.StartKey) {
 		one.Holes = 1
 	}
 	f.begun, f.end = true, r.Meta.EndKey
 	f.strip.Regions++
-	f.rank(r)
+	f.rank(r, load)
 	last := len(f.strip.Buckets) - 1
 	if last >= 0 && f.strip.Buckets[last].N < f.width {
 		f.strip.Buckets[last].take(&one)
@@ -147,12 +131,12 @@ func (f *fold) halve() {
 }
 
 // rank keeps the regions with the most traffic, in descending order.
-func (f *fold) rank(r *cluster.Region) {
-	list, flow := f.strip.Hottest, flowOf(r.Flow.Read, r.Flow.Write)
+func (f *fold) rank(r *cluster.Region, load loadJSON) {
+	list, flow := f.strip.Hottest, load.flow()
 	if flow == 0 || len(list) == hottest && flow <= list[hottest-1].flow() {
 		return
 	}
-	l := regionLoad{ID: r.ID(), Start: r.Meta.StartKey, Leader: r.LeaderStore(), loadJSON: loadOf(r)}
+	l := regionLoad{ID: r.ID(), Start: r.Meta.StartKey, Leader: r.LeaderStore(), loadJSON: load}
 	at := slices.IndexFunc(list, func(other regionLoad) bool { return other.flow() < flow })
 	if at < 0 {
 		at = len(list)
@@ -161,13 +145,11 @@ func (f *fold) rank(r *cluster.Region) {
 	f.strip.Hottest = list[:min(len(list), hottest)]
 }
 
-func bucketOf(r *cluster.Region) bucket {
+func bucketOf(r *cluster.Region, l loadJSON) bucket {
 	b := bucket{
-		Start: r.Meta.StartKey, N: 1, Region: r.ID(), Size: r.Load.Size, Keys: r.Load.Keys,
-		Read: uint64(r.Flow.Read.Bytes), Write: uint64(r.Flow.Write.Bytes), ReadMost: r.Flow.Read.Bytes,
-		WriteMost: r.Flow.Write.Bytes,
+		Start: r.Meta.StartKey, N: 1, Region: r.ID(), Size: l.Size, Keys: l.Keys,
+		Read: l.Read.Bytes, Write: l.Write.Bytes, ReadMost: l.Read.Bytes, WriteMost: l.Write.Bytes, BothMost: l.flow(),
 	}
-	b.BothMost = b.Read + b.Write
 	if r.Leader == nil {
 		b.Leaderless = 1
 	}
@@ -195,15 +177,11 @@ func (b *bucket) take(next *bucket) {
 	b.Degraded += next.Degraded
 	b.Pending += next.Pending
 	b.Holes += next.Holes
-	b.latestRead += next.latestRead
-	b.latestWrite += next.latestWrite
 }
 
-// makeStrip aggregates the regions that overlap [start, end), one page at a time. Only the heat map needs
-// traffic.
-func makeStrip(s Source, traffic history.Traffic, start, end []byte, most int) *stripJSON {
-	f := newFold(living(s.Overview(1)), most)
-	f.traffic = traffic
+// makeStrip aggregates the regions that overlap [start, end), one page at a time.
+func makeStrip(s Source, o Overview, start, end []byte, most int) *stripJSON {
+	f := newFold(presentOf(s, o), most)
 	for at := start; ; {
 		list := s.Regions(at, end)
 		for _, r := range list {
@@ -221,13 +199,15 @@ func makeStrip(s Source, traffic history.Traffic, start, end []byte, most int) *
 	return &f.strip
 }
 
-// living returns a function that reports whether a store is alive.
-func living(o Overview) func(store uint64) bool {
-	alive := make(map[uint64]bool, len(o.Stores))
-	for _, s := range o.Stores {
-		alive[s.ID()] = !s.Silent(o.Now)
+func (s *stripJSON) printKeys() {
+	s.Printed.addBoundary(fromHex(s.Start))
+	s.Printed.addBoundary(fromHex(s.End))
+	for _, b := range s.Buckets {
+		s.Printed.addBoundary(b.Start)
 	}
-	return func(store uint64) bool { return alive[store] }
+	for _, r := range s.Hottest {
+		s.Printed.addBoundary(r.Start)
+	}
 }
 
 // strips caches recent strips.
@@ -257,7 +237,10 @@ func (c *strips) get(s Source, start, end []byte, most int) *stripJSON {
 	if c.source != s || len(c.kept) >= keptStrips {
 		c.source, c.kept = s, make(map[stripKey]keptStrip)
 	}
-	strip := makeStrip(s, history.Traffic{}, start, end, most)
+	o := s.Overview(1)
+	strip := makeStrip(s, o, start, end, most)
+	strip.Printed = newPrinter(o)
+	strip.printKeys()
 	done := time.Now()
 	c.kept[key] = keptStrip{strip, done.Add(max(keptFor, keptShare*done.Sub(began)))}
 	return strip

@@ -19,6 +19,7 @@ func Classes() audit.Classes {
 		"GET /dashboard/api/overview":    audit.Monitor,
 		"GET /dashboard/api/strip":       audit.Monitor,
 		"GET /dashboard/api/region/{id}": audit.Monitor,
+		"GET /dashboard/api/locate":      audit.Monitor, // its parameter key needs the right admin
 		"GET /dashboard/api/events":      audit.Monitor,
 		"GET /dashboard/api/history":     audit.Monitor,
 		"GET /dashboard/api/tables":      audit.Monitor,

@@ -44,6 +44,10 @@ func (b board) Overview(ended int) dashboard.Overview {
 	cl, sched := b.machine.Cluster, b.machine.Schedule
 	o.Data = b.machine.ClusterLevel().Data
 	o.Version, o.Regions, o.Heard = cl.Version(), cl.RegionCount(), cl.Heard()
+	o.KeyspaceNames = make(map[uint32]string)
+	for _, k := range b.machine.Keyspaces() {
+		o.KeyspaceNames[k.ID] = k.Name
+	}
 	o.Halted = sched.Config().HaltScheduling
 	o.Running, o.Ended = sched.Operators().Running(), sched.Operators().History(ended)
 	all := func(*cluster.Store, cluster.State) bool { return true }

@@ -9,8 +9,7 @@ const CHARTS = [
   { title: "Errors", lines: [["retried", "retried"], ["failed", "failed"]], each: "errors", unit: perSecond, least: 1 },
   { title: "Conflicts", lines: [["conflicts", "write conflicts, deadlocks"]], each: "conflicts", unit: perSecond, least: 1 },
   { title: "Raft log sync", lines: [["sync_p50", "p50"], ["sync_p99", "p99"]], each: "sync_p99", unit: latency, least: 1e-3 },
-  { title: "CPU", lines: [["cpu", "average"], ["cpu_most", "highest"]], each: "cpu", least: .1,
-    unit: n => Math.round(100 * n) + " %" },
+  { title: "CPU", lines: [["cpu", "average"], ["cpu_most", "highest"]], each: "cpu", unit: percent, least: .1 },
   { title: "Memory", lines: [["memory", "average"], ["memory_most", "highest"]], each: "memory", unit: bytes, least: 1 << 20 },
   { title: "Disk", lines: [["disk", "used"]], each: "disk", unit: bytes, least: 1 << 20 },
 ];
@@ -126,8 +125,9 @@ function describeOutage([first, until]) {
 function troubles() {
   const describe = (lane, run, word, tone) => {
     const until = run.index + run[0].length, goesOn = until === past.steps && !choice.to;
-    const how = `${goesOn ? "has been" : "was"} ${word} for ${lasted(run[0].length * past.step)}`;
-    return [el("time", "", time(timeOf(run.index))), el("span", tone, `Store ${lane.store} ${how}`)];
+    const present = goesOn && word === "silent" && silence(lane.store); // the steps lag, and may begin later
+    const how = `${goesOn ? "has been" : "was"} ${word} for ${lasted(present || run[0].length * past.step)}`;
+    return [el("time", "", time(present ? now - present : timeOf(run.index))), el("span", tone, `Store ${lane.store} ${how}`)];
   };
   const runs = (lane, pattern) => [...lane.states.matchAll(pattern)];
   const silences = past.lanes.flatMap(l => runs(l, /x+/g).slice(-1).map(run => describe(l, run, "silent", "bad")));

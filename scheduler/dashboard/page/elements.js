@@ -21,14 +21,16 @@ function changed(e, what) {
 const button = (label, title, onclick) => Object.assign(el("button", "", label), { type: "button", title, onclick });
 // withCommands turns the `commands` in a text into code elements.
 const withCommands = s => s.split("`").map((part, i) => i % 2 ? el("code", "", part) : part);
+// entries updates the options of a select, which are pairs of a value and a label.
+function entries(select, list) {
+  const { value } = select;
+  if (!changed(select, list)) return;
+  select.replaceChildren(...list.map(([v, label]) => new Option(label, v, false, String(v) === value)));
+}
 function swatch(colour) {
   const i = el("i", "key");
   i.style.background = colour;
   return i;
-}
-// onChoice calls f with the value of the radio button that the user chooses.
-function onChoice(name, f) {
-  for (const input of document.getElementsByName(name)) input.onchange = () => f(input.value);
 }
 
 // A cell is text, or {t: text, tone, sub: small print, subtone, bar: 0 to 1, full, cls, region: id, store: id, code}.

@@ -35,7 +35,7 @@ function showEvents() {
   arrange($("events"), [...all].sort(([, a], [, b]) => b.last - a.last || b.id - a.id).map(([key, e]) => {
     const li = old.get(key) || el("li");
     li.dataset.key = key;
-    if (changed(li, [e.last, e.count])) li.replaceChildren(...eventParts(e, e.last));
+    if (changed(li, [time(e.last), e.count])) li.replaceChildren(...eventParts(e, e.last));
     return li;
   }));
 }

@@ -1,23 +1,6 @@
-// The time range and the stores that the user has chosen for all plots. The page's address keeps them, for sharing.
+// The time range and the stores of all plots.
 
-// view is "cluster", "stores" or a store's ID. from and to are set while the user has zoomed in.
-const choice = { minutes: 60, view: "cluster", from: 0, to: 0 };
 const SHORTEST_ZOOM = 60000;
-
-function readAddress() {
-  const saved = new URLSearchParams(location.hash.slice(1)), whole = name => Math.max(0, parseInt(saved.get(name)) || 0);
-  choice.minutes = Math.min(1440, whole("minutes") || 60);
-  choice.view = /^(stores|\d{1,15})$/.test(saved.get("view")) ? saved.get("view") : "cluster";
-  [choice.from, choice.to] = whole("from") < whole("to") && whole("to") < 2 ** 53 ? [whole("from"), whole("to")] : [0, 0];
-}
-readAddress();
-addEventListener("hashchange", () => { readAddress(); poll(); });
-
-function choose(change) {
-  Object.assign(choice, change);
-  history.replaceState(null, "", "#" + new URLSearchParams(Object.entries(choice).filter(([, v]) => v)));
-  poll();
-}
 function zoom(from, to) {
   const extra = Math.max(0, SHORTEST_ZOOM - (to - from)) / 2;
   choose({ from: Math.round(from - extra), to: Math.round(to + extra) });
@@ -31,12 +14,12 @@ const historyPath = () => "history?" + (choice.to ? `from=${choice.from}&to=${ch
   (Number(choice.view) ? "&store=" + choice.view : "");
 
 function showControls() {
-  const ids = new Set([...states.keys(), ...(Number(choice.view) ? [Number(choice.view)] : [])]);
+  const ids = new Set([...storesByID.keys(), ...(Number(choice.view) ? [Number(choice.view)] : [])]);
   const views = [["cluster", "Whole cluster"], ["stores", "Compare stores"], ...[...ids].map(id => [id, "Store " + id])];
-  if (changed($("view"), views)) $("view").replaceChildren(...views.map(([value, label]) => new Option(label, value)));
+  entries($("view"), views);
   $("view").value = choice.view;
   $("unzoom").hidden = !choice.to;
-  for (const input of document.getElementsByName("minutes")) input.checked = !choice.to && +input.value === choice.minutes;
+  for (const input of radios("minutes")) input.checked = !choice.to && +input.value === choice.minutes;
 }
 
 function showHistory() {
@@ -64,7 +47,10 @@ function showValues() {
 }
 
 $("view").onchange = () => choose({ view: $("view").value });
-$("unzoom").onclick = unzoom;
+$("unzoom").onclick = () => { // the button disappears, and would drop the focus
+  $($("plots").hidden ? "view" : "plots").focus({ preventScroll: true });
+  unzoom();
+};
 onChoice("minutes", value => choose({ minutes: +value, from: 0, to: 0 }));
 $("plots").addEventListener("keydown", e => {
   if (e.target !== $("plots")) return;

@@ -1,29 +1,39 @@
 // The diagnosis, the tiles, and the tables of stores, change feeds and operators.
 
-const STATE_TONES = { Up: "good", Disconnected: "warn", Down: "bad", Offline: "warn", Tombstone: "soft" };
+const STATE_TONES = { Up: "good", Unreachable: "warn", Disconnected: "warn", Down: "bad", Offline: "warn", Tombstone: "soft" };
 const LEVEL_TONES = { unavailable: "bad", risk: "warn", waits: "warn", well: "good" };
 const SHOWN_FINDINGS = 4;
-let states = new Map(); // of the stores, by id
-const stateOf = s => s.store.state_name;
+// missing has the IDs of the stores that the health reports as silent or unreachable.
+let storesByID = new Map(), missing = new Set();
+// The other stores notice a dead store before the scheduler does, which still calls it Up.
+const stateOf = s => s.store.state_name === "Up" && missing.has(s.store.id) ? "Unreachable" : s.store.state_name;
 // reports is false for a silent store, whose last heartbeat still has the traffic from before its silence.
 const reports = s => !["Disconnected", "Down", "Tombstone"].includes(stateOf(s));
+// silence returns the time since a store's last heartbeat, or 0 if the store reports or that time is unknown.
+function silence(id) {
+  const s = storesByID.get(id);
+  return s && (!reports(s) || stateOf(s) === "Offline" && missing.has(id)) ? Math.max(0, s.silent) : 0;
+}
 
+// health shows the diagnosis. A missing store is usually the cause of the other findings, so the first line has its remedy.
 function health(h) {
-  const findings = (h.findings || []).filter(f => f.do).slice(0, SHOWN_FINDINGS)
+  const all = h.findings || [], cause = all.find(f => f.missing_stores), remedy = cause?.do ? ` · ${cause.do}` : "";
+  const findings = all.filter(f => f.do).slice(0, SHOWN_FINDINGS)
     .map(f => `${capital(f.text)}${f.since ? ` since ${time(Date.parse(f.since)).slice(0, -3)}` : ""}: ${f.do}.`);
-  if (!changed($("health"), [h.level, h.headline, h.next, findings])) return;
+  document.title = h.level === "unavailable" ? "✖ " + h.headline
+    : h.level === "risk" ? "⚠ " + ((cause ?? all[0])?.text ?? h.headline) : "Shoal · " + location.host;
+  if (!changed($("health"), [h.level, h.headline, remedy, h.next, findings])) return;
   $("diagnosis").className = LEVEL_TONES[h.level] || "";
-  $("health").replaceChildren(h.headline, ...(h.next ? [" · next: ", el("code", "", h.next)] : []));
+  $("health").replaceChildren(h.headline, ...withCommands(remedy), ...(h.next ? [" · next: ", el("code", "", h.next)] : []));
   $("findings").replaceChildren(...findings.map(f => el("li", "", ...withCommands(f))));
 }
 
 function overview(o) {
   now = o.at; data = o.data;
-  states = new Map(o.stores.map(s => [s.store.id, stateOf(s)]));
+  storesByID = new Map(o.stores.map(s => [s.store.id, s]));
+  missing = new Set(o.health.findings?.flatMap(f => f.missing_stores || []));
   health(o.health);
-  text($("who"), [`cluster ${o.cluster_id}`, `${o.leader} leads`, data && (data === "keyspaces" ? data : data + " data")]
-    .filter(Boolean).join(" · "));
-  document.title = o.health.level === "unavailable" ? o.health.headline : "Shoal · " + o.leader;
+  text($("who"), dotted(`cluster ${o.cluster_id}`, `${o.leader} leads`, data && (data === "keyspaces" ? data : data + " data")));
   const live = o.stores.filter(s => stateOf(s) !== "Tombstone");
   $("spaceCard").hidden = !o.regions;
   tiles(o, live); stores(o.stores, live); feeds(o.feeds); operators(o);
@@ -53,9 +63,9 @@ function tiles(o, live) {
     ["Stores", `${live.length - others.length} up`, kinds.join(", ") || (live.length ? "all of them" : "none yet"),
       others.length && "warn"],
     ["Regions", count(o.regions), lost ? `${count(lost)} unavailable` : reported, lost ? "bad" : o.heard < o.regions && "warn"],
-    // The data of a store that is down is copied to the others, and only a store that is up accepts more.
+    // The data of a store that is down is copied to the others. A leader of an earlier release sends no room.
     ["Data", bytes(sum(s => stateOf(s) === "Down" ? 0 : s.used)),
-      `room for ${bytes(sum(s => stateOf(s) === "Up" ? s.available : 0))}` + (o.leases ? ` · ${many(o.leases, "lease")}` : "")],
+      dotted(o.room !== undefined && "room for " + bytes(o.room), o.leases && many(o.leases, "lease"))],
     traffic("Reads", "read"), traffic("Writes", "write"),
     ["Operators", o.running.length + " in flight", failed ? `${failed} of ${o.ended.length} not done`
       : o.ended.length ? `the last ${o.ended.length} succeeded` : "none has ended yet"],
@@ -80,18 +90,18 @@ function stores(all, live) {
   // The sick stores are on top.
   const rank = s => ({ Up: s.trouble?.some(t => !t.includes("snapshots")) ? 1 : 2, Tombstone: 3 })[stateOf(s)] || 0;
   const traffic = r => ({ t: rate(r.bytes), sub: count(r.keys) + " keys/s", cls: "tight" });
-  const list = (...parts) => parts.filter(Boolean).join(" · ");
   const shown = all.toSorted((a, b) => rank(a) - rank(b)).slice(0, showsAllStores ? all.length : SHOWN_STORES);
   rows("stores", shown, s => s.store.id, s => [
     { store: s.store.id, cls: "named",
-      sub: list(s.store.address, ...(s.store.labels || []).map(l => l.key + "=" + l.value), s.store.release) },
+      sub: dotted(s.store.address, ...(s.store.labels || []).map(l => l.key + "=" + l.value), s.store.release) },
     { t: stateOf(s), tone: "dot " + (STATE_TONES[stateOf(s)] || ""), sub: (s.trouble || []).join(", "), subtone: "warn" },
     { t: count(s.status.leader_count), bar: s.status.leader_count / leaders },
-    { t: count(s.status.region_count), bar: s.status.region_count / regions, sub: list(
+    { t: count(s.status.region_count), bar: s.status.region_count / regions, sub: dotted(
       s.status.learner_count && many(s.status.learner_count, "learner"),
       s.status.pending_peer_count && s.status.pending_peer_count + " not caught up") },
     { t: bytes(s.used), bar: s.capacity ? 1 - s.available / s.capacity : 0, full: true,
       sub: s.capacity ? `${bytes(s.available)} of ${bytes(s.capacity)} left` : "" },
+    tight(reports(s) && s.cpu !== undefined ? percent(s.cpu) : "–"),
     ...[s.read, s.write].map(r => reports(s) ? traffic(r) : tight("–")),
     tight(s.silent < 0 ? "not yet" : lasted(s.silent) + " ago"),
   ], "No store has joined yet.");
@@ -119,7 +129,7 @@ function waits(f) {
   if (!(f.behind_ms > LATE)) return "–";
   if (!f.held_by) return `a newer timestamp of region ${f.region_id}`;
   return {
-    t: `the transaction that locks ${f.held_by.key === HIDDEN ? "a key" : keyText(bytesOf(f.held_by.key))}`,
+    t: `the transaction that locks ${f.held_by.key === HIDDEN ? "a key" : keyText(f.held_by.key)}`,
     sub: `in region ${f.region_id}, begun ${lasted(f.held_by.age_ms)} ago`,
   };
 }

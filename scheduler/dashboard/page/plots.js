@@ -8,6 +8,7 @@ const stepAt = ms => Math.max(0, Math.min(past.steps - 1, Math.floor((ms - past.
 const middles = () => Array.from({ length: past.steps }, (_, i) => timeOf(i + .5));
 const narrowWindow = matchMedia("(max-width: 640px)"), narrow = () => narrowWindow.matches;
 const TICKS = [30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10800, 21600, 43200].map(s => 1000 * s);
+const tickLabel = (t, incr) => clock(t) === "00:00:00" ? weekday(t) : clock(t).slice(0, incr < 60000 ? 8 : 5);
 
 function axis(more) {
   return {
@@ -28,7 +29,7 @@ function plot(box, shape, options, data) {
   const o = options(), timeAxis = axis({
     size: 22, space: 70, incrs: TICKS, grid: { show: false }, ticks: { stroke: css("--line"), width: 1, size: 4 }, gap: 2,
     values: (u, ticks, i, space, incr) => ticks.map(t => // a label at the right edge would be cut off
-      u.valToPos(t, "x", true) > (u.width - 26) * devicePixelRatio ? "" : clock(t).slice(0, incr < 60000 ? 8 : 5)),
+      u.valToPos(t, "x", true) > (u.width - 26) * devicePixelRatio ? "" : tickLabel(t, incr)),
   });
   const u = new uPlot({
     width, height: o.height, ms: 1, padding: [o.top ?? 8, 14, 0, 0], legend: { show: false },

@@ -1,11 +1,11 @@
-// The strip of all regions as they are now, and the details of the chosen one.
+// The strip of all regions as they are now.
 
-let strip = null, at = -1, chosen = null, zooms = [{ start: "", end: "" }], by = "both", edges = [];
+let strip = null, at = -1, chosen = null, zooms = [{ start: "", end: "" }], edges = [];
 const canvas = $("strip"), g = canvas.getContext("2d");
 const range = () => zooms[zooms.length - 1];
 const buckets = () => Math.max(128, Math.min(1000, Math.floor(canvas.clientWidth / 4)));
 const heats = { both: b => b.both_most, read: b => b.read_most, write: b => b.write_most, size: b => b.size / b.n };
-function hottestOf() { return Math.max(by === "size" ? 1 << 20 : 4096, ...strip.buckets.map(heats[by])); }
+function hottestOf() { return Math.max(choice.by === "size" ? 1 << 20 : 4096, ...strip.buckets.map(heats[choice.by])); }
 const endOf = i => i + 1 < strip.buckets.length ? strip.buckets[i + 1].start : strip.end;
 // follow finds the chosen piece in a new strip, in which it may have another index. Hidden keys have no order.
 function follow() {
@@ -17,10 +17,11 @@ function showStrip() {
   draw();
   text($("from"), start(strip.start)); text($("to"), end(strip.end));
   $("out").hidden = zooms.length < 2;
-  text($("most"), by === "size" ? bytes(hottestOf()) + " a region" : rate(hottestOf()) + " in one region");
+  text($("most"), choice.by === "size" ? bytes(hottestOf()) + " a region" : rate(hottestOf()) + " in one region");
   const w = Math.max(0, ...strip.buckets.map(b => b.n));
   text($("shown"), `${many(strip.regions, "region")} here` + (w > 1 ? `, up to ${count(w)} in one piece, which has the colour of its hottest` : ""));
   canvas.setAttribute("aria-valuemax", Math.max(0, strip.buckets.length - 1));
+  canvas.setAttribute("aria-valuenow", Math.max(0, at)); canvas.ariaValueText = at < 0 ? null : about(at);
   rows("hottest", strip.hottest, r => r.id, r => [
     { region: r.id, cls: "tight" }, { t: start(r.start), code: true, cls: "wide" }, { t: r.leader ? "store " + r.leader : "unknown", cls: "tight" },
     { t: rate(r.read.bytes), cls: "tight" }, { t: rate(r.write.bytes), cls: "tight" }, { t: bytes(r.size), cls: "tight" },
@@ -37,7 +38,7 @@ function draw() {
   strip.buckets.forEach((b, i) => {
     const x = edges[i]; n += b.n;
     const next = w * n / strip.regions; edges.push(next);
-    g.fillStyle = b.unavailable ? bad : colour(heats[by](b), top);
+    g.fillStyle = b.unavailable ? bad : colour(heats[choice.by](b), top);
     g.fillRect(x, 0, Math.max(1, next - x - gap), h - band - 3);
     const trouble = b.unavailable ? bad : b.down || b.degraded ? amber : b.pending || b.leaderless || b.holes ? soft : "";
     if (trouble) { g.fillStyle = trouble; g.fillRect(x, h - band, Math.max(2, next - x - gap), band); }
@@ -76,61 +77,22 @@ function go(i) {
   if (!strip || i < 0 || i >= strip.buckets.length) return;
   const b = strip.buckets[i];
   at = i; chosen = b.start;
-  canvas.setAttribute("aria-valuenow", i); canvas.setAttribute("aria-valuetext", about(i));
-  pick(b.n === 1 ? { id: b.region } : { piece: true });
+  pick(b.n === 1 ? { id: b.region } : PIECE);
+}
+// rezoom chooses the piece at a key in the next strip. The button that has called it disappears, and would drop the focus.
+function rezoom(key) {
+  at = -1; chosen = key; picked = PIECE;
+  canvas.focus({ preventScroll: true });
+  poll();
 }
 function into() {
   if (at < 0 || strip.buckets[at].n < 2 || !canZoom()) return;
-  zooms.push({ start: strip.buckets[at].start, end: endOf(at) }); at = -1; chosen = picked = null; poll();
+  zooms.push({ start: strip.buckets[at].start, end: endOf(at) });
+  rezoom(range().start);
 }
-function out() { if (zooms.length > 1) { zooms.pop(); at = -1; chosen = null; poll(); } }
+function out() { if (zooms.length > 1) rezoom(zooms.pop().start); }
 $("out").onclick = out;
-onChoice("by", value => { by = value; if (strip) showStrip(); });
+onChoice("by", by => { remember({ by }); if (strip) showStrip(); });
 let width = canvas.clientWidth;
 new ResizeObserver(() => { draw(); if (canvas.clientWidth && Math.abs(canvas.clientWidth - width) > 40) { width = canvas.clientWidth; poll(); } }).observe(canvas);
 dark.addEventListener("change", () => { if (strip) showStrip(); });
-
-let picked = null;
-function pick(p) { picked = p; draw(); showPicked().catch(() => poll()); }
-function showRegion(id) {
-  at = -1; chosen = null; pick({ id });
-  $("detail").scrollIntoView({ block: "nearest" });
-}
-function facts(title, list) {
-  text($("pickedTitle"), title);
-  const sign = JSON.stringify(list.map(([k, v]) => [k, typeof v === "string" ? v : v.textContent]));
-  if ($("picked").dataset.sign === sign) return;
-  $("picked").dataset.sign = sign; $("picked").className = "";
-  $("picked").replaceChildren(el("dl", "facts", ...list.flatMap(([k, v]) => [el("dt", "", k), el("dd", "", v)])));
-}
-async function showPicked() {
-  if (!picked || !strip) return;
-  if (picked.piece) {
-    const i = at;
-    if (i < 0) return;
-    const b = strip.buckets[i], enter = canZoom() ? button("show them one by one", "", into) : "";
-    facts(many(b.n, "region"), [["from", el("code", "", start(b.start))], ["to", el("code", "", end(endOf(i)))], ["size", `${bytes(b.size)}, ${count(b.keys)} keys`],
-      ["reads", rate(b.read)], ["writes", rate(b.write)], ["", enter]]);
-    return;
-  }
-  const was = picked;
-  let r;
-  try { r = await get("region/" + picked.id); } catch (err) {
-    if (err.status !== 404) throw err;
-    if (picked === was) { facts("Region " + was.id, [["", "is gone: it was merged into a neighbour"]]); picked = null; }
-    return;
-  }
-  if (picked !== was) return;
-  const region = r.region, pending = new Set((region.pending_peers || []).map(p => p.id)), down = new Map((region.down_peers || []).map(d => [d.peer.id, d.down_seconds]));
-  const role = p => p.id === region.leader?.id ? (["Disconnected", "Down"].includes(states.get(p.store_id)) ? " led it last" : " leads") : p.role_name === "Voter" ? "" : `, ${p.role_name}`;
-  const peers = el("ul", "", ...region.peers.map(p => el("li", down.has(p.id) || pending.has(p.id) ? "warn" : "", `store ${p.store_id}` + role(p) + (["Up", undefined].includes(states.get(p.store_id)) ? "" : `, ${states.get(p.store_id)}`) +
-    (down.has(p.id) ? `, silent for ${lasted(1000 * down.get(p.id))}` : pending.has(p.id) ? ", not caught up" : ""))));
-  peers.style.margin = 0; peers.style.paddingLeft = "1.1em";
-  const list = [["from", el("code", "", start(region.start_key))], ["to", el("code", "", end(region.end_key))], ["size", `${bytes(r.size)}, ${count(r.keys)} keys`],
-    ["reads", rate(r.read.bytes)], ["writes", rate(r.write.bytes)],
-    ["replicas", peers], ["epoch", `version ${region.epoch.version || 0}, conf version ${region.epoch.conf_ver || 0}, term ${r.term}`]];
-  if (!region.leader) list.push(["leader", el("span", "bad", "no store is known to lead it")]);
-  if (r.operator) list.push([r.operator.finish_at ? "last operator" : "operator", `${r.operator.desc}: ${told(r.operator.brief)}` + (r.operator.finish_at ? `, ${r.operator.status.toLowerCase()} at ${time(Date.parse(r.operator.finish_at))}` : `, step ${r.operator.current_step + 1} of ${r.operator.steps.length}`)]);
-  if (r.reason) list.push(["waits", `${told(r.reason)} (since ${time(r.since)})`]);
-  facts("Region " + region.id, list);
-}

@@ -1,14 +1,13 @@
-// The tables of schedulers, keyspaces, backups, clients, contended keys and slow requests.
+// The tables of schedulers, keyspaces, backups, clients, prefixes, contended keys and slow requests.
 
-const clientCell = c => ({
-  t: c.certificate || c.address || "other clients", sub: c.keyspace === NO_KEYSPACE ? "" : keyspaceName(c.keyspace),
-});
+const clientCell = c => ({ t: c.certificate || c.address || "other clients", sub: keyspaceName(c.keyspace) });
 
 // tables needs the overview for the schedulers and the backups.
 function tables(t, o) {
   keyspaceNames = new Map((t.keyspaces || []).map(k => [k.id, k.name]));
   schedulers(o, t.schedulers || []); keyspaces(t.keyspaces || []); backups(o.health.backups || []); clients(t.clients || []);
-  contention(t.contention);
+  prefixes(t.prefixes); contention(t.contention);
+  showKeyspacesToLocate();
 }
 
 function schedulers(o, asked) {
@@ -49,19 +48,37 @@ function backups(list) {
   ], "No backup is known. `shoal ctl backup --help` shows how to make one.");
 }
 
+// usageCells are those of an item's share of the load of a list, and of its reads and writes.
+function usageCells(item, list) {
+  const share = item.processors / (list.reduce((n, other) => n + other.processors, 0) || 1);
+  return [
+    { t: percent(share), bar: share },
+    { t: perSecond(item.reads), sub: rate(item.read_bytes), cls: "tight" },
+    { t: perSecond(item.writes), sub: rate(item.written_bytes), cls: "tight" },
+  ];
+}
+
 function clients(list) {
-  const all = list.reduce((n, c) => n + c.processors, 0) || 1;
-  rows("clients", list, c => [c.certificate, c.address, c.keyspace], c => [
-    clientCell(c), { t: Math.round(100 * c.processors / all) + " %", bar: c.processors / all },
-    { t: perSecond(c.reads), sub: rate(c.read_bytes), cls: "tight" },
-    { t: perSecond(c.writes), sub: rate(c.written_bytes), cls: "tight" },
-  ], "No client has sent a request lately.");
+  rows("clients", list, c => [c.certificate, c.address, c.keyspace], c => [clientCell(c), ...usageCells(c, list)],
+    "No client has sent a request lately.");
+}
+
+// namedPrefixes are the texts of the busiest prefixes that the viewer may see.
+let namedPrefixes = [];
+// A leader of an earlier release sends no prefixes.
+function prefixes(list) {
+  $("prefixCard").hidden = !list;
+  namedPrefixes = (list || []).filter(p => p.prefix && p.prefix !== HIDDEN)
+    .map(p => [keyspaceName(p.keyspace), keyText(p.prefix)].filter(Boolean).join(": "));
+  rows("prefixes", list || [], p => [p.keyspace, p.prefix], p => [
+    { t: keyText(p.prefix) || "(various)", code: true, sub: keyspaceName(p.keyspace), cls: "wide" }, ...usageCells(p, list),
+  ], "No store has reported a request lately.");
 }
 
 function contendedKey(k) {
   const sub = k.keyspace_id === undefined ? "" : keyspaceName(k.keyspace_id);
   if (k.redacted || k.key === HIDDEN) return { t: "(hidden)", tone: "soft", sub, cls: "wide" };
-  return { t: keyText(bytesOf(k.key)) + (k.truncated ? "…" : ""), code: true, sub, cls: "wide" };
+  return { t: keyText(k.key) + (k.truncated ? "…" : ""), code: true, sub, cls: "wide" };
 }
 
 // A leader of an earlier release sends no contention.

@@ -165,6 +165,11 @@ func (b *Browser) Open(url string, width, height int, scheme string) {
 	b.call("Page.navigate", object{"url": url})
 }
 
+// InZone sets the time zone of the page, such as Europe/Athens.
+func (b *Browser) InZone(name string) {
+	b.call("Emulation.setTimezoneOverride", object{"timezoneId": name})
+}
+
 // Eval returns the awaited value of a JavaScript expression.
 func (b *Browser) Eval(expression string) any {
 	b.t.Helper()
