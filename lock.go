@@ -12,6 +12,7 @@ import (
 	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/internal/errcode"
+	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/waitline"
 )
 
@@ -274,5 +275,6 @@ func (tx *Tx) checkToken(lock *Lock) error {
 }
 
 func (k *Lock) lost() error {
-	return errorf(ErrLockLost, "lock %.100q is no longer held: it was released or deleted, or its lease has ended", k.key)
+	return errorf(ErrLockLost, "lock %s is no longer held: it was released or deleted, or its lease has ended",
+		form.Shorten(form.Quote(k.key)))
 }

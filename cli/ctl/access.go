@@ -103,7 +103,7 @@ func grantedKeys(g access.Grant) string {
 		keys = "keyspace " + g.Keyspace
 	}
 	if len(g.Prefix) > 0 {
-		keys += ", raw keys that begin with " + form.Escaped.Show(g.Prefix)
+		keys += ", raw keys that begin with " + form.Auto.Show(g.Prefix)
 	}
 	return keys
 }
@@ -134,7 +134,8 @@ func (k *grantKeys) parsedPrefix(cmd *cobra.Command) (access.Prefix, error) {
 	if !cmd.Flags().Changed("prefix") {
 		return nil, nil
 	}
-	prefix, err := form.Escaped.Parse(k.prefix)
+	f := forms{in: form.Auto, owner: cmd}
+	prefix, err := f.in.Parse(f.doubted(k.prefix))
 	return prefix, errors.Annotate(err, "--prefix")
 }
 

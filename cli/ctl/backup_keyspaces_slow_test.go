@@ -71,7 +71,7 @@ func TestBackupOfKeyspaces(t *testing.T) {
 
 	_, err = runWith("", "restore", one)
 	require.ErrorContains(t, err, `keyspace "bank" is not empty`)
-	require.Equal(t, "OK\n", ctl(t, "kv", "del", "--keyspace", "bank", "--txn", "--all"))
+	require.Regexp(t, `^OK: deleted [1-9]`, ctl(t, "kv", "del", "--keyspace", "bank", "--txn", "--all"))
 	ctl(t, "restore", all, "--keyspace", "bank")
 	require.Equal(t, b.all(t, first.Timestamp), restored.all(t, now(t, restored.client)))
 	ctl(t, "restore", one, "--keyspace", "bank2")

@@ -138,7 +138,7 @@ func TestFromVersion1IntoAKeyspace(t *testing.T) {
 	require.Equal(t, want, scanned(t, "--keyspace", "shop"), "raw keys beside transactions")
 	_, err = runWith("", "restore", samples+"transactional")
 	require.ErrorContains(t, err, "--keyspace NAME loads it into one")
-	require.Equal(t, "OK\n", ctl(t, "kv", "del", "--keyspace", "shop", "--all", "--txn=false"))
+	require.Regexp(t, `^OK: deleted [1-9]`, ctl(t, "kv", "del", "--keyspace", "shop", "--all", "--txn=false"))
 	require.Empty(t, scanned(t, "--keyspace", "shop"))
 	require.NotEmpty(t, scanned(t, "--keyspace", "shop", "--txn"))
 	_, err = runWith("", "kv", "del", "--all")

@@ -61,12 +61,12 @@ func (s keySpace) userKey(boundary []byte) ([]byte, bool) {
 
 // borderForm formats boundaries for tables.
 type borderForm struct {
-	form.Form
+	form.KeyForm
 	keySpace
 }
 
 // borderFormOf returns the form for the cluster's boundaries.
-func borderFormOf(ctx context.Context, pd *pdapi.Client, f form.Form) (borderForm, error) {
+func borderFormOf(ctx context.Context, pd *pdapi.Client, f form.KeyForm) (borderForm, error) {
 	space, err := keySpaceOf(ctx, pd)
 	return borderForm{f, space}, err
 }
@@ -124,7 +124,7 @@ func (s keySpace) sentence(text string) string {
 	return encodedKey.ReplaceAllStringFunc(text, func(digits string) string {
 		boundary, err := hex.DecodeString(digits)
 		if key, whole := s.userKey(boundary); err == nil && whole {
-			return "'" + form.Escaped.Show(key) + "'"
+			return "'" + form.Auto.Show(key) + "'"
 		}
 		return digits
 	})

@@ -19,8 +19,8 @@ import (
 // flagValues are the possible values of flags, by flag name, where the list is short.
 func flagValues() map[string][]string {
 	return map[string][]string{
-		"read-as":   form.Names,
-		"show-as":   form.Names,
+		"read-as":   form.KeyNames,
+		"show-as":   form.KeyNames,
 		"encoding":  form.Names,
 		"format":    rowfile.Formats,
 		"delimiter": rowfile.Delimiters,
@@ -124,7 +124,7 @@ const maxOffered = 1024
 
 // regionIDs offers the ids of regions, with their first keys.
 func regionIDs(ctx context.Context, pd *pdapi.Client) (ids []string, err error) {
-	f, err := borderFormOf(ctx, pd, form.Escaped)
+	f, err := borderFormOf(ctx, pd, form.Auto)
 	if err != nil {
 		return nil, err
 	}

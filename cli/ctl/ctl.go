@@ -116,7 +116,7 @@ environment variable ` + endpointsVariable + `, or where "shoal playground" has 
 		recoverCommand(opts),
 		upgradeCommand(opts), gcCommand(opts), dataCommand(opts), keyspaceCommand(opts), accessCommand(opts),
 		watchCommand(opts), auditLogCommand(opts), leaseCommand(opts), lockCommand(opts), lockGuardCommand(),
-		consumerCommand(opts),
+		consumerCommand(opts), decodeCommand(opts),
 		debugCommand(opts), backupCommand(opts), restoreCommand(opts), promoteCommand(opts), fenceCommand(opts),
 	)
 	opts.wrapCommands(cmd)
@@ -130,6 +130,9 @@ func (o *options) wrapCommands(cmd *cobra.Command) {
 		cmd.RunE = func(cmd *cobra.Command, args []string) error {
 			if err := refuseEmpty(cmd, args); err != nil {
 				return err
+			}
+			if o.output == asJSON {
+				showNoTuples(cmd)
 			}
 			defer o.leave()
 			return run(cmd, args)

@@ -177,7 +177,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		{[]string{"member", "delete", "id", "x", "--pd", pd}, `"x" is not an id`},
 		{[]string{"member", "--pd", gone.URL}, "is it running"},
 		{[]string{"store", "-o", "xml", "--pd", pd}, `"xml" for "-o, --output" flag: it must be table or json`},
-		{[]string{"region", "--show-as", "base63", "--pd", pd}, `"--show-as" flag: it must be escaped, hex, base64 or text`},
+		{[]string{"region", "--show-as", "base63", "--pd", pd}, `"--show-as" flag: it must be auto, tuple, escaped, hex, base64 or text`},
 		{
 			[]string{"region", "--read-as", "hex", "--key", "xy", "--pd", pd},
 			`--at (--read-as is hex): "xy" is not hexadecimal`,
@@ -199,7 +199,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		{[]string{"kv", "scan", "--reverse"}, "--reverse needs START"},
 		{[]string{"kv", "scan", "--reverse", "--prefix", `\xff`}, "no key follows this prefix"},
 		{[]string{"kv", "scan", "--prefix", "a", "b"}, "--prefix sets both ends"},
-		{[]string{"kv", "scan", "--end", `\q`}, `--end (--read-as is escaped): "\\q" has an unknown escape`},
+		{[]string{"kv", "scan", "--end", `\q`}, `--end (--read-as is auto): "\\q" has an unknown escape`},
 		{[]string{"kv", "export", "f"}, "say --format csv or --format ndjson"},
 		{[]string{"kv", "export", "-"}, "for standard input or output say --format"},
 		{[]string{"kv", "export", "f.csv", "--prefix", "a", "--end", "b"}, "--prefix sets both ends"},

@@ -53,7 +53,7 @@ func (o *options) showDifferences(ctx context.Context, cmd *cobra.Command, pd *p
 		_, err := fmt.Fprintln(cmd.OutOrStdout(), "no replica has differed from others since the start of its store")
 		return err
 	}
-	f, err := borderFormOf(ctx, pd, form.Escaped)
+	f, err := borderFormOf(ctx, pd, form.Auto)
 	if err != nil {
 		return err
 	}

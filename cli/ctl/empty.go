@@ -7,6 +7,8 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/shoal-kv/shoal/internal/form"
 )
 
 // An empty word usually comes from a script's variable that is not set. If it meant the same as no word,
@@ -37,7 +39,8 @@ func refuseEmpty(cmd *cobra.Command, args []string) (err error) {
 		}
 		name := strings.Trim(names[min(i, len(names)-1)], "[].…")
 		// TiKV's clients can write the empty key, so there must be a way to read and delete it.
-		meant := name == "KEY" && cmd.Flags().Changed("read-as")
+		readAs := cmd.Flags().Lookup("read-as")
+		meant := name == "KEY" && readAs != nil && slices.Contains(form.Names, readAs.Value.String())
 		if !slices.Contains(mayBeEmptyArgs, name) && !meant {
 			return errors.Errorf("%s %s", name, unsetVariable)
 		}
@@ -47,8 +50,8 @@ func refuseEmpty(cmd *cobra.Command, args []string) (err error) {
 
 // refuseEmptyValue returns an error if a command would write an empty value that --read-as does not confirm.
 // Otherwise `make-config | shoal ctl kv put config -` would erase the value whenever make-config fails.
-func refuseEmptyValue(cmd *cobra.Command, value []byte) error {
-	if len(value) > 0 || cmd.Flags().Changed("read-as") {
+func (f *forms) refuseEmptyValue(value []byte) error {
+	if len(value) > 0 || f.statesValues() {
 		return nil
 	}
 	return errors.New("the value " + unsetVariable + ". To write an empty value, add --read-as text")

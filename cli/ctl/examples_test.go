@@ -68,7 +68,7 @@ func TestTabOffersIDs(t *testing.T) {
 		"member delete name ":               "a\n:4\n",
 		"store 1 ":                          ":4\n",
 		"kv get ":                           ":4\n",
-		"kv get --show-as ":                 "escaped\nhex\nbase64\ntext\n:4\n",
+		"kv get --show-as ":                 "auto\ntuple\nescaped\nhex\nbase64\ntext\n:4\n",
 		"kv import ":                        "csv\ntsv\nndjson\njsonl\n:8\n",
 		"kv import - --format ":             "csv\nndjson\n:4\n",
 	} {

@@ -30,7 +30,7 @@ type explainedRegion struct {
 // transferTime is longer than a transfer of leadership takes, and shorter than an election.
 const transferTime = time.Second
 
-func (o *options) explainRegion(ctx context.Context, w io.Writer, pd *pdapi.Client, f form.Form,
+func (o *options) explainRegion(ctx context.Context, w io.Writer, pd *pdapi.Client, f form.KeyForm,
 	ask func(space keySpace) (api.ExplainedRegion, error),
 ) error {
 	out, err := borderFormOf(ctx, pd, f)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/jedib0t/go-pretty/v6/table"
@@ -13,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/internal/form"
-	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 
 // kv holds the flags of `shoal ctl kv`.
@@ -28,50 +26,6 @@ type kv struct {
 	unchosen keySet
 	// at is --at of a command that reads (kv_at.go).
 	at momentFlag
-}
-
-// forms are the encodings of keys and values: one for arguments and flags, and one for answers.
-type forms struct{ in, out form.Form }
-
-// flags adds the flags for the forms to a command.
-func (f *forms) flags(cmd *cobra.Command) {
-	f.in, f.out = form.Escaped, form.Escaped
-	cmd.PersistentFlags().Var(&f.in, "read-as",
-		"how keys and values are written in arguments: escaped, hex, base64 or text")
-	cmd.PersistentFlags().Var(&f.out, "show-as",
-		"how keys and values are written in answers: escaped, hex, base64 or text")
-}
-
-// parse reads words of the command line.
-func (f *forms) parse(words []string) ([][]byte, error) {
-	var parsed [][]byte
-	for _, w := range words {
-		b, err := f.in.Parse(w)
-		if err != nil {
-			return nil, errors.Annotatef(err, "--read-as is %s", f.in)
-		}
-		parsed = append(parsed, b)
-	}
-	return parsed, nil
-}
-
-// checkValues refuses a backslash in values unless --read-as says what it means. In JSON or a Windows path
-// it stands for itself, and in a value that a command has printed it begins an escape. Either guess would
-// silently change the other kind of value.
-func checkValues(cmd *cobra.Command, words ...string) error {
-	for _, word := range words {
-		if strings.Contains(word, `\`) && !cmd.Flags().Changed("read-as") {
-			return errors.Errorf("the value '%s' has a backslash: add --read-as text to take it byte for byte, "+
-				`or --read-as escaped to read \n, \xNN and \\ as escapes`, form.Printable(form.Shorten(word)))
-		}
-	}
-	return nil
-}
-
-// parseFlag reads the value of a flag.
-func (f *forms) parseFlag(name, word string) ([]byte, error) {
-	b, err := f.in.Parse(word)
-	return b, errors.Annotatef(err, "--%s (--read-as is %s)", name, f.in)
 }
 
 func kvCommand(opts *options) *cobra.Command {
@@ -96,22 +50,30 @@ an empty keyspace that has no record of that command, such as DEFAULT.
 
 Keys and values are any bytes. In arguments and in answers they are written as
 
-  escaped  (default) text as it stands, in which \xNN is a byte and \\ a
-           backslash; \n, \t, \r, \" and \' work too
+  auto     (default) as escaped, and a key that is a tuple as \("order",65)
+  tuple    as auto, without the backslash: ("order",65); reads only tuples as keys
+  escaped  text as it stands, in which \xNN is a byte and \\ a backslash;
+           \n, \t, \r, \" and \' work too; reads tuples as auto does
   hex      two hexadecimal digits a byte
   base64   the standard alphabet with padding
   text     byte for byte; bytes that cannot be printed are shown as \xNN, which
            is not read back
 
---read-as chooses for arguments, --show-as for answers. What an answer shows can
-be pasted into the next command; in a shell it goes between single quotes, which
-escaped text never contains. A -- before it lets a word begin with a dash.
+--read-as chooses for arguments, --show-as for answers. A key that an answer shows
+can be pasted into the next command; in a shell it goes between single quotes, which
+it never contains. A -- before it lets a word begin with a dash. Values, and keys in
+JSON, are never tuples: auto and tuple mean escaped there.
+
+A tuple has "text", b"bytes", integers, floats such as 1.0, float32(1.5), true, false,
+nil, uuid(…) and nested tuples. As --prefix, it selects itself and all longer tuples.
 
 A value is never changed by default: one with a backslash needs --read-as, and
 "kv get" gives a pipe or a file the value's own bytes.`,
 		Example: `  shoal ctl kv put hello world
   shoal ctl kv get hello
   shoal ctl kv scan --prefix he
+  shoal ctl kv put '\("order",65)' paid
+  shoal ctl kv scan --prefix '("order")' --read-as tuple
   shoal ctl kv put alice 90 --keyspace shop # after "keyspace create shop"
   shoal ctl kv put 'a\x00b' 'line\n' --read-as escaped
   shoal ctl kv get --read-as hex --show-as hex 610062`,
@@ -237,7 +199,7 @@ A pipe or a file gets its own bytes, unless --show-as chooses a form.
 				return k.print(cmd.OutOrStdout(), p, nil)
 			}
 			if isTerminal(cmd.OutOrStdout()) || cmd.Flags().Changed("show-as") {
-				value = []byte(k.out.Show(value))
+				value = []byte(k.out.Plain().Show(value))
 			}
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s\n", value)
 			return err
@@ -250,7 +212,7 @@ A pipe or a file gets its own bytes, unless --show-as chooses a form.
 
 // missing explains how to list the existing keys.
 func (k *kv) missing(key []byte) error {
-	shown, flags := form.Escaped.Show(key), ""
+	shown, flags := form.Auto.Show(key), ""
 	if k.keyspace != "" {
 		flags = " --keyspace " + k.keyspace
 		if k.chosen != "" {
@@ -264,9 +226,6 @@ func (k *kv) missing(key []byte) error {
 		flags += fmt.Sprintf(" --at '%s'", k.at)
 	}
 	scan := fmt.Sprintf("kv scan '%s' --limit 5%s", shown, flags)
-	if strings.HasPrefix(shown, "-") {
-		scan = fmt.Sprintf("kv scan --limit 5%s -- '%s'", flags, shown)
-	}
 	return missingError{errors.Errorf("there is no key '%s'; %s shows the next ones%s", shown, k.ctl(scan), k.otherKeys())}
 }
 
@@ -297,38 +256,39 @@ With --lease the key of a transaction is deleted when that lease ends. A command
 			if err != nil {
 				return err
 			}
-			if err := checkValues(cmd, args[1]); err != nil {
+			key, err := k.parse(args[:1])
+			if err != nil {
 				return err
 			}
-			words, value := args, []byte(nil)
-			if args[1] == "-" {
-				if value, err = io.ReadAll(cmd.InOrStdin()); err != nil {
-					return errors.Annotate(err, "standard input")
-				}
-				words = args[:1]
-			}
-			parsed, err := k.parse(words)
-			switch {
-			case err != nil:
-				return err
-			case len(parsed[0]) == 0:
+			if len(key[0]) == 0 {
 				return errors.New("the key is empty; only client libraries write one")
-			case len(parsed) == 2:
-				value = parsed[1]
 			}
-			if err := refuseEmptyValue(cmd, value); err != nil {
+			value, err := k.valueToPut(cmd, args[1])
+			if err != nil {
+				return err
+			}
+			if err := k.refuseEmptyValue(value); err != nil {
 				return err
 			}
 			if cmd.Flags().Changed("lease") {
-				return k.done(cmd, k.putWithLease(cmd, parsed[0], value, leaseID))
+				return k.done(cmd, k.putWithLease(cmd, key[0], value, leaseID))
 			}
-			return k.done(cmd, k.put(cmd, parsed[0], value, seconds))
+			return k.done(cmd, k.put(cmd, key[0], value, seconds))
 		},
 	}
 	cmd.Flags().Var((*days)(&ttl), "ttl", "`time` after which the key expires, in whole seconds: 90s, 30m, 24h")
 	cmd.Flags().StringVar(&leaseID, "lease", "", "`ID` of the lease with which the key ends")
 	cmd.MarkFlagsMutuallyExclusive("ttl", "lease")
 	return cmd
+}
+
+// valueToPut returns the value that the argument of `kv put` names.
+func (k *kv) valueToPut(cmd *cobra.Command, word string) ([]byte, error) {
+	if word == "-" {
+		value, err := io.ReadAll(cmd.InOrStdin())
+		return value, errors.Annotate(err, "standard input")
+	}
+	return k.parseValue(word)
 }
 
 // ttlSeconds returns the value of --ttl in seconds; 0 if the flag is not set.
@@ -340,82 +300,6 @@ func ttlSeconds(cmd *cobra.Command, ttl time.Duration) (uint64, error) {
 		return 0, errors.Errorf("--ttl is %v; it must be whole seconds, at least one", ttl)
 	}
 	return uint64(ttl / time.Second), nil
-}
-
-func (k *kv) delCommand() *cobra.Command {
-	prefix, all := "", false
-	cmd := &cobra.Command{
-		Use:   "del KEY…",
-		Short: "Delete keys; one that is not there is no error",
-		Long: `Delete keys; one that is not there is no error. With --prefix all keys that begin with it are deleted, however
-many there are. "shoal ctl kv scan --prefix" shows them before. --all deletes all keys of a keyspace.`,
-		Example: `  shoal ctl kv del hello
-  shoal ctl kv del --prefix bench/
-  shoal ctl kv del --all --keyspace shop # in a cluster with this keyspace
-  shoal ctl kv del --read-as hex 610062 68656c6c6f`,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if cmd.Flags().Changed("prefix") || all {
-				if len(args) > 0 {
-					return errors.New("--prefix and --all select the keys: omit KEY")
-				}
-				return nil
-			}
-			return cobra.MinimumNArgs(1)(cmd, args)
-		},
-		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			switch {
-			case all && k.keyspace == "":
-				return errors.New("--all deletes all keys of a keyspace: name it with --keyspace; " +
-					"outside keyspaces, delete the keys with one --prefix after the other")
-			case all:
-				return k.done(cmd, k.deleteRange(cmd, keyrange.Range{}))
-			case cmd.Flags().Changed("prefix"):
-				return k.done(cmd, k.deletePrefix(cmd, prefix))
-			}
-			return k.done(cmd, k.do(cmd, args, func(ctx context.Context, r records, words [][]byte) error {
-				return undetermined(ctx, r.del(ctx, words))
-			}))
-		},
-	}
-	cmd.Flags().StringVar(&prefix, "prefix", "", "delete all keys that begin with this `key`")
-	cmd.Flags().BoolVar(&all, "all", false, "delete all keys of the --keyspace")
-	cmd.MarkFlagsMutuallyExclusive("prefix", "all")
-	return cmd
-}
-
-func (k *kv) deletePrefix(cmd *cobra.Command, word string) error {
-	prefix, err := k.parseFlag("prefix", word)
-	if err != nil {
-		return err
-	}
-	if len(prefix) == 0 { // base64 ignores line ends
-		return errors.New("--prefix " + unsetVariable)
-	}
-	return k.deleteRange(cmd, keyrange.Prefix(prefix))
-}
-
-func (k *kv) deleteRange(cmd *cobra.Command, doomed keyrange.Range) error {
-	ctx, stop := k.interruptible(cmd) // there may be many regions, each of which gets a request of its own
-	defer stop()
-	return k.withKV(ctx, func(r records) error {
-		all := len(doomed.Start) == 0 && k.keyspace != ""
-		if choice := k.choice(); all && !choice.named() {
-			if err := k.requireOnly(ctx, k.keyspace, k.txn); err != nil {
-				return err
-			}
-		}
-		if all && !k.txn {
-			if err := k.forgetNew(ctx, k.keyspace); err != nil {
-				warnOf(cmd, "later commands without --txn=false will write transactions into the emptied keyspace: "+err.Error())
-			}
-		}
-		err := undetermined(ctx, r.delRange(ctx, doomed))
-		if wroteNothing(ctx) {
-			return err
-		}
-		return errors.Annotate(err, "some of the keys may be deleted; the same command deletes the rest")
-	})
 }
 
 func (k *kv) ttlCommand() *cobra.Command {
@@ -479,13 +363,13 @@ type pair struct {
 }
 
 func (k *kv) jsonPair(key, value []byte) (p pair, err error) {
-	p.Encoding = k.out.String()
-	if p.Key, err = k.out.Encode(key); err != nil {
+	p.Encoding = string(k.out.Plain())
+	if p.Key, err = k.out.Plain().Encode(key); err != nil {
 		return p, errors.Annotate(err, "--show-as")
 	}
 	if value != nil {
 		var shown string
-		shown, err = k.out.Encode(value)
+		shown, err = k.out.Plain().Encode(value)
 		p.Value = &shown
 	}
 	return p, errors.Annotate(err, "--show-as")
@@ -518,7 +402,7 @@ func (k *kv) printPairs(w io.Writer, keys, values [][]byte) error {
 		for i, key := range keys {
 			row := table.Row{k.out.Show(key)}
 			if values != nil {
-				row = append(row, k.out.Show(values[i]))
+				row = append(row, k.out.Plain().Show(values[i]))
 			}
 			t.AppendRow(row)
 		}

@@ -2,6 +2,7 @@ package ctl
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -77,12 +78,16 @@ func (k *kv) countCommand() *cobra.Command {
   shoal ctl kv count --prefix user/ --timeout 5m`,
 		Args: cobra.MaximumNArgs(1), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			bounds, err := k.parse([]string{prefix, strings.Join(args, ""), end})
+			within, err := k.parsePrefix(prefix)
 			if err != nil {
 				return err
 			}
-			q := kvclient.Scan{Receipts: kvclient.IsReceipt(bounds[0]) || kvclient.IsReceipt(bounds[1])} // as in `kv scan`
-			q.Range = keyrange.Prefix(bounds[0]).Intersect(keyrange.Range{Start: bounds[1], End: bounds[2]})
+			bounds, err := k.parse([]string{strings.Join(args, ""), end})
+			if err != nil {
+				return err
+			}
+			q := kvclient.Scan{Receipts: kvclient.IsReceipt(within.Start) || kvclient.IsReceipt(bounds[0])} // as in `kv scan`
+			q.Range = within.Intersect(keyrange.Range{Start: bounds[0], End: bounds[1]})
 			return k.withClient(cmd, func(ctx context.Context, c *kvclient.Client) error {
 				at, err := k.pastTimestamp(ctx, c, k.at)
 				if err != nil {
@@ -128,19 +133,23 @@ func (k *kv) casCommand() *cobra.Command {
 			if absent != (len(args) == 2) {
 				return errors.New("name either the value OLD, or --absent")
 			}
-			if err := checkValues(cmd, args[1:]...); err != nil {
-				return err
-			}
-			words, err := k.parse(args)
+			words, err := k.parse(args[:1])
 			if err != nil {
 				return err
+			}
+			for _, word := range args[1:] {
+				value, err := k.parseValue(word)
+				if err != nil {
+					return err
+				}
+				words = append(words, value)
 			}
 			check := kvclient.Check{Key: words[0], Condition: kvclient.Absent}
 			if !absent {
 				check.Condition, check.Value = kvclient.HasValue, words[1]
 			}
 			put := kvclient.Op{Kind: kvclient.Put, Key: words[0], Value: words[len(words)-1]}
-			if err := refuseEmptyValue(cmd, put.Value); err != nil {
+			if err := k.refuseEmptyValue(put.Value); err != nil {
 				return err
 			}
 			_, err = k.apply(cmd, &kvclient.Request{Checks: []kvclient.Check{check}, Ops: []kvclient.Op{put}})
@@ -246,11 +255,8 @@ func (k *kv) readSteps(cmd *cobra.Command) (*kvclient.Request, error) {
 	lines.Buffer(nil, 4*kvclient.MaxBytes) // an escaped byte has four characters
 	for n := 1; lines.Scan(); n++ {
 		words, err := shell.Split(lines.Text())
-		if err == nil && len(words) > 2 { // the second word is the key
-			err = checkValues(cmd, words[2:]...)
-		}
 		if err == nil && len(words) == 3 && words[0] == "put" {
-			err = refuseEmptyValue(cmd, []byte(words[2]))
+			err = k.refuseEmptyValue([]byte(words[2]))
 		}
 		if err == nil && len(words) > 0 {
 			err = k.parseStep(r, words)
@@ -270,40 +276,42 @@ func (k *kv) readSteps(cmd *cobra.Command) (*kvclient.Request, error) {
 
 // parseStep adds a condition or an operation to a request.
 func (k *kv) parseStep(r *kvclient.Request, words []string) (err error) {
-	data := func(i int) []byte {
-		parsed, wrong := k.parse(words[i : i+1])
-		if wrong != nil {
-			err = wrong
-			return nil
-		}
-		return parsed[0]
+	key := func() []byte {
+		parsed, wrong := k.parse(words[1:2])
+		err = cmp.Or(err, wrong)
+		return lastKey(parsed)
+	}
+	value := func() []byte {
+		parsed, wrong := k.parseValue(words[len(words)-1])
+		err = cmp.Or(err, wrong)
+		return parsed
 	}
 	switch n := len(words); {
 	case words[0] == "if" && n == 4 && words[2] == "=":
-		r.Checks = append(r.Checks, kvclient.Check{Key: data(1), Condition: kvclient.HasValue, Value: data(3)})
+		r.Checks = append(r.Checks, kvclient.Check{Key: key(), Condition: kvclient.HasValue, Value: value()})
 	case words[0] == "if" && n == 3 && words[2] == "exists":
-		r.Checks = append(r.Checks, kvclient.Check{Key: data(1), Condition: kvclient.Exists})
+		r.Checks = append(r.Checks, kvclient.Check{Key: key(), Condition: kvclient.Exists})
 	case words[0] == "if" && n == 3 && words[2] == "absent":
-		r.Checks = append(r.Checks, kvclient.Check{Key: data(1), Condition: kvclient.Absent})
+		r.Checks = append(r.Checks, kvclient.Check{Key: key(), Condition: kvclient.Absent})
 	case words[0] == "if" && n == 4 && words[2] == "version":
 		version, wrong := strconv.ParseUint(words[3], 10, 64)
 		if wrong != nil {
 			return errors.Errorf("%q is no version, which is a decimal number such as $SHOAL_LOCK_TOKEN", form.Shorten(words[3]))
 		}
 		r.Checks = append(r.Checks,
-			kvclient.Check{Key: data(1), Condition: kvclient.HasVersion, Version: kvclient.TxnVersion(version)})
+			kvclient.Check{Key: key(), Condition: kvclient.HasVersion, Version: kvclient.TxnVersion(version)})
 	case words[0] == "get" && n == 2:
-		r.Ops = append(r.Ops, kvclient.Op{Kind: kvclient.Get, Key: data(1)})
+		r.Ops = append(r.Ops, kvclient.Op{Kind: kvclient.Get, Key: key()})
 	case words[0] == "del" && n == 2:
-		r.Ops = append(r.Ops, kvclient.Op{Kind: kvclient.Delete, Key: data(1)})
+		r.Ops = append(r.Ops, kvclient.Op{Kind: kvclient.Delete, Key: key()})
 	case words[0] == "put" && n == 3:
-		r.Ops = append(r.Ops, kvclient.Op{Kind: kvclient.Put, Key: data(1), Value: data(2)})
+		r.Ops = append(r.Ops, kvclient.Op{Kind: kvclient.Put, Key: key(), Value: value()})
 	case kvclient.Kind(words[0]).Computes() && n == 3:
 		by, wrong := strconv.ParseInt(words[2], 10, 64)
 		if wrong != nil {
 			return errors.Errorf("%q is no decimal integer of 64 bits", form.Shorten(words[2]))
 		}
-		r.Ops = append(r.Ops, kvclient.Op{Kind: kvclient.Kind(words[0]), Key: data(1), By: by})
+		r.Ops = append(r.Ops, kvclient.Op{Kind: kvclient.Kind(words[0]), Key: key(), By: by})
 	default:
 		return errors.New("it is no condition and no operation: `shoal ctl kv atomic --help` lists them")
 	}

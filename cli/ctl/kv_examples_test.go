@@ -20,14 +20,15 @@ import (
 // terminal is a user's shell in a directory of its own, beside a new cluster.
 type terminal struct {
 	t   *testing.T
+	pd  string
 	dir string
 	env []string
 }
 
 func newTerminal(t *testing.T, files map[string]string) terminal {
 	path := "PATH=" + filepath.Dir(process.Binary(t)) + ":" + os.Getenv("PATH")
-	pd := endpointsVariable + "=" + shoaltest.Start(t, shoaltest.Stores(1)).PD()
-	term := terminal{t: t, dir: t.TempDir(), env: append(os.Environ(), path, pd)}
+	pd := shoaltest.Start(t, shoaltest.Stores(1)).PD()
+	term := terminal{t: t, pd: pd, dir: t.TempDir(), env: append(os.Environ(), path, endpointsVariable+"="+pd)}
 	for name, text := range files { // order-free: each has its own file
 		require.NoError(t, os.WriteFile(filepath.Join(term.dir, name), []byte(text), 0o600))
 	}

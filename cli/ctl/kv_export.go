@@ -166,8 +166,7 @@ func (e *export) keyRange() (r keyrange.Range, err error) {
 		if e.start != "" || e.end != "" {
 			return r, errors.New("--prefix sets both ends of the range: omit --start and --end")
 		}
-		prefix, err := e.parseFlag("prefix", e.prefix)
-		return keyrange.Prefix(prefix), err
+		return e.parsePrefix(e.prefix)
 	}
 	if r.Start, err = e.parseFlag("start", e.start); err != nil {
 		return r, err
@@ -179,7 +178,7 @@ func (e *export) keyRange() (r keyrange.Range, err error) {
 // copy writes all rows. Its error names the first key that is missing.
 func (e *export) copy(ctx context.Context, data records, r keyrange.Range, out io.Writer, p *progress) (err error) {
 	if e.file.Expiring, err = data.mayExpire(ctx, r, e.timeout); err != nil {
-		return errors.Annotatef(err, "stopped after 0 rows, before key '%s'", form.Escaped.Show(r.Start))
+		return errors.Annotatef(err, "stopped after 0 rows, before key '%s'", form.Auto.Show(r.Start))
 	}
 	w, err := rowfile.NewWriter(out, e.file)
 	if err != nil {
@@ -190,13 +189,13 @@ func (e *export) copy(ctx context.Context, data records, r keyrange.Range, out i
 		rows, err := e.page(ctx, &from)
 		if err != nil {
 			return errors.Annotatef(err, "stopped after %s, before key '%s'", form.Count(p.rows, "row"),
-				form.Escaped.Show(at))
+				form.Auto.Show(at))
 		}
 		size := int64(0)
 		for i, row := range rows {
 			if err := w.Write(row); err != nil {
 				return errors.Annotatef(err, "stopped after %s, at key '%s'", form.Count(p.rows+int64(i), "row"),
-					form.Escaped.Show(row.Key))
+					form.Auto.Show(row.Key))
 			}
 			size += int64(len(row.Key) + len(row.Value))
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/shoal-kv/shoal/client/barrier"
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/services/revert"
 )
@@ -75,32 +76,32 @@ func (k *kv) revertCommand() *cobra.Command {
 	return cmd
 }
 
-// checkFlags returns the prefix, or an error for flags that do not fit together.
-func (r *reverts) checkFlags(cmd *cobra.Command) ([]byte, error) {
-	prefix, err := r.parseFlag("prefix", r.prefix)
+// checkFlags returns the selected keys, or an error for flags that do not fit together.
+func (r *reverts) checkFlags(cmd *cobra.Command) (keyrange.Range, error) {
+	keys, err := r.parsePrefix(r.prefix)
 	switch {
 	case err != nil:
-		return nil, err
+		return keys, err
 	case r.to == "":
-		return nil, errors.New("--to is missing: give " + form.Moments)
+		return keys, errors.New("--to is missing: give " + form.Moments)
 	case r.all && r.keyspace == "":
-		return nil, errors.New("--all reverts all keys of a keyspace: name it with --keyspace")
-	case !r.all && len(prefix) == 0:
-		return nil, errors.New("select the keys with --prefix, or with --all and --keyspace")
-	case kvclient.IsReceipt(prefix):
-		return nil, errors.New("the keys with this prefix are Shoal's own, and cannot be reverted")
+		return keys, errors.New("--all reverts all keys of a keyspace: name it with --keyspace")
+	case !r.all && len(keys.Start) == 0:
+		return keys, errors.New("select the keys with --prefix, or with --all and --keyspace")
+	case kvclient.IsReceipt(keys.Start):
+		return keys, errors.New("the keys with this prefix are Shoal's own, and cannot be reverted")
 	case r.cf != "":
-		return nil, errors.New("--cf is for raw keys, which have no old versions")
+		return keys, errors.New("--cf is for raw keys, which have no old versions")
 	case len(r.from) == 0 && (r.fromCluster != 0 || r.keyFile != ""):
-		return nil, errors.New("--from-cluster and --" + keyFileFlag + " are for the backup that --from names")
+		return keys, errors.New("--from-cluster and --" + keyFileFlag + " are for the backup that --from names")
 	case !r.yes && !r.dryRun && terminalOf(cmd.InOrStdin()) == nil:
-		return nil, errors.New("there is no terminal on which to ask: add --dry-run to see the differences, or --yes to revert")
+		return keys, errors.New("there is no terminal on which to ask: add --dry-run to see the differences, or --yes to revert")
 	}
-	return prefix, r.needTxn("a revert")
+	return keys, r.needTxn("a revert")
 }
 
 func (r *reverts) run(cmd *cobra.Command) error {
-	prefix, err := r.checkFlags(cmd)
+	keys, err := r.checkFlags(cmd)
 	if err != nil {
 		return err
 	}
@@ -110,7 +111,7 @@ func (r *reverts) run(cmd *cobra.Command) error {
 		defer saveMemory()()
 	}
 	return r.connected(ctx, txnKeys, func(c *connection) error {
-		request := api.Revert{Keyspace: r.keyspace, Prefix: prefix}
+		request := api.Revert{Keyspace: r.keyspace, Prefix: keys.Start}
 		source, err := r.source(ctx, cmd, c.txn, &request)
 		if err != nil {
 			return err
@@ -119,6 +120,7 @@ func (r *reverts) run(cmd *cobra.Command) error {
 		if err != nil {
 			return err
 		}
+		job.Keys = keys // a tuple selects fewer keys than its bytes do
 		err = job.Hold(ctx, func(ctx context.Context) error { return r.perform(ctx, cmd, job) })
 		if stderrors.Is(err, barrier.ErrGone) {
 			return errors.Join(err, r.checkKept(ctx, source.Timestamp()))
@@ -177,7 +179,7 @@ func (r *reverts) plan(ctx context.Context, cmd *cobra.Command, job *revert.Job)
 	})
 	if err = group.Wait(); err == nil && plan.Present+plan.Wanted == 0 {
 		err = errors.Errorf("no key has the prefix '%s', neither now nor at %s: check --prefix and --keyspace",
-			form.Escaped.Show(job.Keys.Start), form.TimeOf(job.Source.Timestamp()))
+			form.Auto.Show(job.Keys.Start), form.TimeOf(job.Source.Timestamp()))
 	}
 	if err != nil && plan != nil {
 		plan.Close()

@@ -45,7 +45,7 @@ type shownDifference struct {
 // changedKeys lists the keys of a plan, which may be nil. They may not fit into memory.
 type changedKeys struct {
 	plan *revert.Plan
-	form form.Form
+	form form.KeyForm
 }
 
 func (c changedKeys) each(visit func(key string) error) error {
@@ -92,7 +92,7 @@ func (p *revertReport) say(format string, args ...any) { fmt.Fprintf(p.text, for
 func (r *reverts) commandFor(job *revert.Job, to uint64) string {
 	keys := "--all"
 	if !r.all {
-		keys = "--prefix '" + form.Escaped.Show(job.Keys.Start) + "'"
+		keys = "--prefix '" + form.ShowPrefix(job.Keys) + "'"
 	}
 	if r.keyspace != "" {
 		keys += " --keyspace " + r.keyspace

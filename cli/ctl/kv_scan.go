@@ -127,8 +127,7 @@ func (s *scan) keyRange(args []string) (r keyrange.Range, err error) {
 
 // rangeOfPrefix returns the range of --prefix, in the direction of the scan.
 func (s *scan) rangeOfPrefix() (keyrange.Range, error) {
-	prefix, err := s.parseFlag("prefix", s.prefix)
-	r := keyrange.Prefix(prefix)
+	r, err := s.parsePrefix(s.prefix)
 	if err != nil || !s.reverse {
 		return r, err
 	}

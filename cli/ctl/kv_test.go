@@ -113,10 +113,11 @@ func (c kvCluster) deletePrefix(t *testing.T) {
 	for _, key := range []string{"p", "p/1", "p/2", "p0"} {
 		ctl(t, "kv", "put", key, "v")
 	}
-	require.Equal(t, "OK\n", ctl(t, "kv", "del", "--prefix", "p/"))
+	require.Equal(t, "would delete 2 keys, from 'p/1' to 'p/2'\n", ctl(t, "kv", "del", "--prefix", "p/", "--dry-run"))
+	require.Equal(t, "OK: deleted 2 keys\n", ctl(t, "kv", "del", "--prefix", "p/"))
 	require.JSONEq(t, `[{"key":"p","encoding":"escaped"},{"key":"p0","encoding":"escaped"}]`,
 		ctl(t, "kv", "scan", "--prefix", "p", "--keys-only", "-o", "json"))
-	require.JSONEq(t, `{"ok":true}`, ctl(t, "kv", "del", "--prefix", "70", "--read-as", "hex", "-o", "json"))
+	require.JSONEq(t, `{"ok":true,"count":2}`, ctl(t, "kv", "del", "--prefix", "70", "--read-as", "hex", "-o", "json"))
 	require.Equal(t, "[]\n", ctl(t, "kv", "scan", "--prefix", "p", "-o", "json"))
 }
 
@@ -392,7 +393,7 @@ func oneConnection(t *testing.T, pd string) {
 func (c kvCluster) nobodyAnswers(t *testing.T) {
 	timesOut(t, "", "kv get k", "no answer within TIMEOUT; `shoal ctl --pd ")
 	timesOut(t, "", "kv put k v", "the write may have happened or not")
-	timesOut(t, "", "kv del --prefix k", "no answer within TIMEOUT", "some of the keys may be deleted")
+	timesOut(t, "", "kv del --prefix k", "no answer within TIMEOUT", "nothing was deleted")
 	timesOut(t, "key,value\nk,v\n", "kv import - --format csv",
 		"no row is written, rows 1 to 1 (from line 2 on) may be or not")
 	timesOut(t, "", "kv export - --format csv --start k", "stopped after 0 rows, before key 'k'")

@@ -35,7 +35,7 @@ func TestTheMeaningsOfTheFlagKey(t *testing.T) {
 		cmd.Flags().StringVar(&o.files.Cert, "cert", "", "")
 		at.add(cmd, "", true)
 		require.NoError(t, cmd.ParseFlags(strings.Fields(strings.ReplaceAll(line, "FILE", file))))
-		keys, err := at.parse(cmd, &o, &forms{in: form.Text})
+		keys, err := at.parse(cmd, &o, &forms{in: form.KeyForm(form.Text)})
 		require.NoError(t, err)
 		require.Equal(t, want.keyFile, strings.ReplaceAll(o.files.Key, file, "FILE"), line)
 		require.Equal(t, want.keys, strings.ReplaceAll(fmt.Sprintf("%s", keys), file, "FILE"), line)

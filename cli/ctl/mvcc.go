@@ -180,8 +180,8 @@ func mvccType(op kvrpcpb.Op) string {
 // history converts a store's answer. Long values are stored apart from the lock or record to which they
 // belong.
 func (f *forms) history(key []byte, info *kvrpcpb.MvccInfo) (h history, err error) {
-	h.Encoding, h.Records = f.out.String(), []mvccRecord{}
-	if h.Key, err = f.out.Encode(key); err != nil {
+	h.Encoding, h.Records = string(f.out.Plain()), []mvccRecord{}
+	if h.Key, err = f.out.Plain().Encode(key); err != nil {
 		return h, errors.Annotate(err, "--show-as")
 	}
 	long := make(map[uint64][]byte)
@@ -200,7 +200,7 @@ func (f *forms) history(key []byte, info *kvrpcpb.MvccInfo) (h history, err erro
 		}
 		if len(value) > 0 && err == nil {
 			var shown string
-			shown, err = f.out.Encode(value)
+			shown, err = f.out.Plain().Encode(value)
 			r.Value = &shown
 		}
 		h.Records = append(h.Records, r)

@@ -3,6 +3,7 @@ package ctl
 import (
 	"bytes"
 	"context"
+	"time"
 
 	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
@@ -33,6 +34,12 @@ type pages struct {
 
 // next reads at most limit rows. After an error the next call reads the same page again.
 func (p *pages) next(ctx context.Context, limit int) (keys, values [][]byte, err error) {
+	keys, values, err = p.read(ctx, limit)
+	return keys, values, withoutAdvice(ctx, err)
+}
+
+// read is next with the client's own error, which shows also after a timeout that a rate was exceeded.
+func (p *pages) read(ctx context.Context, limit int) (keys, values [][]byte, err error) {
 	if p.rows == 0 {
 		p.rows = firstPage
 	}
@@ -78,7 +85,7 @@ func (p *pages) walk(ctx context.Context, c *keyclient.Client, s keyclient.Snaps
 			return true, nil
 		})
 		if err != nil {
-			return nil, nil, withoutAdvice(ctx, err)
+			return nil, nil, err
 		}
 	}
 	return keys, values, nil
@@ -89,6 +96,39 @@ func (p *pages) learn(keys, values [][]byte) {
 	if size := bytesOf(keys, values); size > 0 {
 		p.rows = min(max(1, len(keys)*pageBytes/size), 2*p.rows, longestPage)
 	}
+}
+
+// keyCount describes the keys of a range.
+type keyCount struct {
+	keys        int
+	first, last []byte
+	// stopped is set if the range may have more keys.
+	stopped bool
+}
+
+func (c *keyCount) add(keys [][]byte) {
+	if len(keys) == 0 {
+		return
+	}
+	if c.keys == 0 {
+		c.first = keys[0]
+	}
+	c.keys, c.last = c.keys+len(keys), keys[len(keys)-1]
+}
+
+// countKeys counts the keys of a range up to a limit. The timeout is for each page.
+func countKeys(ctx context.Context, of records, r keyrange.Range, limit int, timeout time.Duration,
+) (c keyCount, err error) {
+	p := pages{records: of, Range: r, keysOnly: true}
+	for !p.done && c.keys < limit && err == nil {
+		err = atRate(ctx, timeout, func(ctx context.Context) error {
+			keys, _, err := p.read(ctx, limit-c.keys)
+			c.add(keys)
+			return err
+		})
+	}
+	c.stopped = !p.done
+	return c, err
 }
 
 func bytesOf(keys, values [][]byte) (size int) {

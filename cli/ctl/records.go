@@ -28,7 +28,8 @@ type records interface {
 	// putAll sets many keys. If a key occurs twice, its last value remains.
 	putAll(ctx context.Context, rows []rowfile.Row) error
 	del(ctx context.Context, keys [][]byte) error
-	delRange(ctx context.Context, r keyrange.Range) error
+	// delRange deletes the keys of a range. It counts them if it must read them, which is not so for raw keys.
+	delRange(ctx context.Context, r keyrange.Range, deleted *keyCount) error
 	// ttl returns the seconds after which a key expires, 0 if it never does, and nil if there is no such key.
 	ttl(ctx context.Context, key []byte) (*uint64, error)
 	// mayExpire reports whether a key of a range can have a TTL or a lease. The timeout is for each request.
@@ -47,9 +48,9 @@ type rawRecords struct {
 
 // atRate makes one of many requests, with its own timeout. It also waits for the rates of the keyspace,
 // because the earlier requests have used them up.
-func (r rawRecords) atRate(ctx context.Context, request func(context.Context) error) error {
+func atRate(ctx context.Context, timeout time.Duration, request func(context.Context) error) error {
 	return kvclient.AtRate(ctx, func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, r.timeout)
+		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		err := request(ctx)
 		if errcode.Of(err) == errcode.Throttled {
@@ -105,9 +106,9 @@ func (r rawRecords) del(ctx context.Context, keys [][]byte) error {
 	return withoutAdvice(ctx, rawOutcome(ctx, r.keys.RawDeleteAll(ctx, keys)))
 }
 
-func (r rawRecords) delRange(ctx context.Context, of keyrange.Range) (err error) {
+func (r rawRecords) delRange(ctx context.Context, of keyrange.Range, _ *keyCount) (err error) {
 	for ended := false; !ended && err == nil; {
-		err = r.atRate(ctx, func(ctx context.Context) (err error) {
+		err = atRate(ctx, r.timeout, func(ctx context.Context) (err error) {
 			of, ended, err = r.keys.RawDeleteRange(ctx, of)
 			return rawOutcome(ctx, err)
 		})
@@ -141,7 +142,7 @@ func (r rawRecords) withDeadlines(ctx context.Context, rows []rowfile.Row) ([]ro
 	asking.SetLimit(64)
 	for i := range rows {
 		asking.Go(func() error {
-			return r.atRate(ctx, func(ctx context.Context) error {
+			return atRate(ctx, r.timeout, func(ctx context.Context) error {
 				ttl, found, err := r.keys.RawTTL(ctx, rows[i].Key)
 				if ended[i] = !found; ttl > 0 {
 					rows[i].Expires = time.Unix(time.Now().Unix()+int64(min(ttl, longestTTL)), 0)

@@ -41,9 +41,13 @@ func (e indebted) Exchange(_ context.Context, calls []keyclient.Call) {
 	if e.Now() < time.Minute {
 		refusal, call.Code = &errorpb.Error{Message: "above its rate", ServerIsBusy: &errorpb.ServerIsBusy{}}, errcode.Throttled
 	}
-	call.Response = &kvrpcpb.RawGetKeyTTLResponse{RegionError: refusal, Ttl: 7}
-	if _, deletes := call.Request.(*kvrpcpb.RawDeleteRangeRequest); deletes {
+	switch call.Request.(type) {
+	case *kvrpcpb.RawDeleteRangeRequest:
 		call.Response = &kvrpcpb.RawDeleteRangeResponse{RegionError: refusal}
+	case *kvrpcpb.RawScanRequest:
+		call.Response = &kvrpcpb.RawScanResponse{RegionError: refusal}
+	default:
+		call.Response = &kvrpcpb.RawGetKeyTTLResponse{RegionError: refusal, Ttl: 7}
 	}
 }
 
@@ -52,7 +56,9 @@ func TestLongWorkOnRawKeysWaitsForADebtBeyondItsTimeout(t *testing.T) {
 		inDebt := func() rawRecords {
 			return rawRecords{keyclient.New(indebted{began: time.Now()}, keyclient.Config{Raw: true}), time.Second}
 		}
-		require.NoError(t, inDebt().delRange(t.Context(), keyrange.Prefix([]byte("a"))))
+		require.NoError(t, inDebt().delRange(t.Context(), keyrange.Prefix([]byte("a")), nil))
+		_, err := countKeys(t.Context(), inDebt(), keyrange.Prefix([]byte("a")), 1, time.Second)
+		require.NoError(t, err)
 
 		rows, _, err := inDebt().withDeadlines(t.Context(), []rowfile.Row{{Key: []byte("a")}})
 		require.NoError(t, err)

@@ -187,7 +187,7 @@ func (t *txnRecords) del(ctx context.Context, keys [][]byte) error {
 }
 
 // delRange deletes page by page, each in a transaction, so that older snapshots keep the keys.
-func (t *txnRecords) delRange(ctx context.Context, r keyrange.Range) error {
+func (t *txnRecords) delRange(ctx context.Context, r keyrange.Range, deleted *keyCount) error {
 	for p := (pages{records: t, Range: r, keysOnly: true, receipts: true}); !p.done; {
 		var keys [][]byte
 		err := kvclient.AtRate(ctx, func(ctx context.Context) (err error) {
@@ -200,6 +200,10 @@ func (t *txnRecords) delRange(ctx context.Context, r keyrange.Range) error {
 		if err := kvclient.AtRate(ctx, func(ctx context.Context) error { return t.del(ctx, keys) }); err != nil {
 			return err
 		}
+		if !kvclient.IsReceipt(r.Start) { // as in visibleParts
+			keys = slices.DeleteFunc(keys, kvclient.IsReceipt)
+		}
+		deleted.add(keys)
 	}
 	return nil
 }

@@ -161,5 +161,5 @@ func keyErrors(response any) (all []*kvrpcpb.KeyError) {
 func describeLock(l *kvrpcpb.LockInfo, now time.Time) string {
 	began := timestamp.Time(l.LockVersion)
 	return fmt.Sprintf("key '%s' is locked by transaction %d, which began %s ago and has the primary key '%s'",
-		form.Escaped.Show(l.Key), l.LockVersion, brief(max(0, now.Sub(began))), form.Escaped.Show(l.PrimaryLock))
+		form.Auto.Show(l.Key), l.LockVersion, brief(max(0, now.Sub(began))), form.Auto.Show(l.PrimaryLock))
 }

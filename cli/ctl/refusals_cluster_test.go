@@ -32,9 +32,12 @@ func TestARawWriteWithoutAnAnswerIsNotRepeated(t *testing.T) {
 	c := process.Setup{Schedulers: 1, Stores: 1, Tap: tap}.Start(t, process.Binary(t))
 	t.Setenv(endpointsVariable, c.PD())
 	ctl(t, "kv", "put", "k", "v", "--txn=false")
-	for _, line := range []string{"kv put k doomed", "kv import - --format csv", "kv del doomed", "kv del --prefix doomed"} {
+	for _, line := range []string{"kv put k doomed", "kv import - --format csv", "kv del doomed"} {
 		tap.LoseAnswerToText()
 		_, err := runWith("key,value\nk,doomed\n", strings.Fields(line)...)
 		require.ErrorContains(t, err, "the store's answer was lost", line)
 	}
+	tap.LoseAnswerToTextAfter(1) // the scan that counts the keys
+	_, err := runWith("", "kv", "del", "--prefix", "doomed")
+	require.Regexp(t, "some of the keys may be deleted.*the store's answer was lost", err)
 }

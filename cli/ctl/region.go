@@ -226,10 +226,10 @@ func showRegion(ctx context.Context, w io.Writer, opts *options, pd *pdapi.Clien
 }
 
 func regionFacts(t table.Writer, r api.Region, f borderForm) {
+	facts(t, "region", r.ID)
+	t.AppendRow(table.Row{"start", f.show(r.StartKey, "'")}) // facts would break a long key into lines
+	t.AppendRow(table.Row{"end", f.show(r.EndKey, "'")})
 	facts(t,
-		"region", r.ID,
-		"start", f.show(r.StartKey, "'"),
-		"end", f.show(r.EndKey, "'"),
 		"epoch", fmt.Sprintf("version %d, conf version %d", r.Epoch.Version, r.Epoch.ConfVer),
 		"stores", list(places(r)),
 		"size", mebibytes(r.Size),

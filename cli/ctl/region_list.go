@@ -58,19 +58,19 @@ func regionScanCommand(opts *options, f *forms) *cobra.Command {
 
 // span parses the bounds of a range, or its prefix.
 func (f *forms) span(args []string, prefix bool) (keyrange.Range, error) {
-	keys, err := f.parse(args)
-	switch {
-	case err != nil:
-		return keyrange.Range{}, err
-	case prefix && len(keys) != 1:
-		return keyrange.Range{}, errors.New("--prefix needs START, and nothing else")
-	case prefix && len(keys[0]) == 0:
-		return keyrange.Range{}, errors.New("the prefix " + unsetVariable)
-	case prefix:
-		return keyrange.Prefix(keys[0]), nil
+	if prefix {
+		if len(args) != 1 {
+			return keyrange.Range{}, errors.New("--prefix needs START, and nothing else")
+		}
+		r, err := f.parsePrefix(args[0])
+		if err == nil && len(r.Start) == 0 {
+			err = errors.New("the prefix " + unsetVariable)
+		}
+		return r, err
 	}
+	keys, err := f.parse(args)
 	keys = append(keys, nil, nil)
-	return keyrange.Range{Start: keys[0], End: keys[1]}, nil
+	return keyrange.Range{Start: keys[0], End: keys[1]}, err
 }
 
 // order is a sort order of regions, with the scheduler's path for it.

@@ -23,7 +23,7 @@ type restores struct {
 	placeFlags
 	until, keyspace              string
 	prefix, toPrefix, toKeyspace string
-	readAs                       form.Form
+	forms                        forms
 	with, without                []string
 	fromCluster                  uint64
 	check, quiet, allowGaps      bool
@@ -72,7 +72,7 @@ files, also of the changes after them, and ends. It fails at damage, and at a ga
 the newest changes of a cluster. It needs no cluster.`
 
 func restoreCommand(opts *options) *cobra.Command {
-	r := restores{options: opts, readAs: form.Escaped}
+	r := restores{options: opts}
 	cmd := &cobra.Command{
 		Use:   "restore URL [LATER...]",
 		Short: "Load a backup into an empty cluster, keyspace or prefix",
@@ -102,7 +102,8 @@ func restoreCommand(opts *options) *cobra.Command {
 	f.StringVar(&r.toPrefix, "to-prefix", "", "with --prefix: the `prefix` that replaces it")
 	f.StringVar(&r.toKeyspace, "to-keyspace", "", "with --prefix: the `keyspace` that gets the keys")
 	f.BoolVar(&r.permanent, "permanent", false, "with --prefix: also restore keys of leases and expired keys, and let none expire")
-	f.Var(&r.readAs, "read-as", "how prefixes are written: escaped, hex, base64 or text")
+	r.forms = forms{in: form.Auto, owner: cmd}
+	f.Var(&r.forms.in, "read-as", "how prefixes are written: "+formNames)
 	f.BoolVar(&r.check, "check", false, "only read the backups, and report whether they are whole")
 	f.BoolVar(&r.quiet, "quiet", false, "show no progress")
 	r.placeFlags.flags(cmd)
@@ -134,7 +135,7 @@ func (r *restores) checkFlags(given func(flag string) bool) (err error) {
 	case !given("to-prefix"):
 		r.toPrefix = r.prefix
 	}
-	prefixes, err := (&forms{in: r.readAs}).parse([]string{r.prefix, r.toPrefix})
+	prefixes, err := r.forms.parse([]string{r.prefix, r.toPrefix})
 	if err == nil {
 		r.move = &backup.Move{Prefix: prefixes[0], ToPrefix: prefixes[1], ToKeyspace: r.toKeyspace, Permanent: r.permanent}
 	}
@@ -254,7 +255,7 @@ func noteLeftOut(done *backup.Restored, note func(string)) {
 func (r *restores) text(s *shownRestore, took time.Duration) string {
 	rows, sum := rowsOf(s.Total), "the cluster's checksum is that of the backup"
 	if r.move != nil {
-		rows += fmt.Sprintf(" under the prefix %q", r.move.ToPrefix)
+		rows += " under the prefix " + form.Quote(r.move.ToPrefix)
 	}
 	if s.Keyspace != "" { // its ID is part of the checksum, and may be another one
 		rows, sum = "keyspace "+s.Keyspace+" with "+rows, "the checksum of its rows is right"

@@ -25,7 +25,7 @@ func TestOpenTxnRows(t *testing.T) {
 		{WaitForTxn: old.start, Key: []byte("b")},
 	}}
 	open := openTxns{now: began.Add(8 * time.Second), list: []*openTxn{&old, &later}}
-	f, opts, out := forms{out: form.Escaped}, options{output: asTable}, strings.Builder{}
+	f, opts, out := forms{out: form.Auto}, options{output: asTable}, strings.Builder{}
 	require.NoError(t, opts.print(&out, nil, func(t table.Writer) { f.openTxnRows(t, open) }))
 	require.Equal(t, `
 ┌────────────────────┬────────┬───────┬────────────┬───────────┬────────────────────┐

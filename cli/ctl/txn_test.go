@@ -160,7 +160,7 @@ func (c txnCluster) scan(t *testing.T) {
 	require.Len(t, found, 200)
 	require.Equal(t, "scan/249", found[0].Key)
 	require.Equal(t, "scan/050", found[199].Key)
-	require.Equal(t, "OK\n", ctl(t, "kv", "del", "--prefix", "scan/"))
+	require.Regexp(t, `^OK: deleted [1-9]`, ctl(t, "kv", "del", "--prefix", "scan/"))
 	require.Equal(t, "[]\n", ctl(t, "kv", "scan", "--prefix", "scan/", "-o", "json"))
 }
 

@@ -309,12 +309,13 @@ func (p *changePrinter) noteGap(g *watch.Gap) error {
 // printReset prints the range of raw keys whose present values follow.
 func (p *changePrinter) printReset(r watch.Range) error {
 	p.raw = true
-	keys, err := p.encodeRange(r)
-	if err != nil {
+	if p.output != asJSON {
+		_, err := fmt.Fprintf(p.out, "all present keys from '%s' to '%s':\n", p.forms.out.Show(r.Start),
+			p.forms.out.Show(r.End))
 		return err
 	}
-	if p.output != asJSON {
-		_, err = fmt.Fprintf(p.out, "all present keys from '%s' to '%s':\n", *keys.Start, *keys.End)
+	keys, err := p.encodeRange(r)
+	if err != nil {
 		return err
 	}
 	return p.line(struct {
@@ -337,7 +338,7 @@ func (p *changePrinter) printChange(c *watch.Change) error {
 	if p.output == asJSON {
 		line := jsonChange{Deleted: c.Deleted, StartTS: c.StartTS, CommitTS: c.CommitTS}
 		var err error
-		if line.Key, err = p.forms.out.Encode(c.Key); err != nil {
+		if line.Key, err = p.forms.out.Plain().Encode(c.Key); err != nil {
 			return err
 		}
 		if !c.Expires.IsZero() {
@@ -363,17 +364,17 @@ func (p *changePrinter) printChange(c *watch.Change) error {
 	if c.Deleted {
 		text += "delete  " + p.forms.out.Show(c.Key)
 	} else {
-		text += "put     " + p.forms.out.Show(c.Key) + "  " + p.forms.out.Show(c.Value)
+		text += "put     " + p.forms.out.Show(c.Key) + "  " + p.forms.out.Plain().Show(c.Value)
 	}
 	if c.Old != nil {
-		text += "  (was " + p.forms.out.Show(c.Old) + ")"
+		text += "  (was " + p.forms.out.Plain().Show(c.Old) + ")"
 	}
 	_, err := fmt.Fprintln(p.out, text)
 	return err
 }
 
 func (p *changePrinter) encode(value []byte) (*string, error) {
-	text, err := p.forms.out.Encode(value)
+	text, err := p.forms.out.Plain().Encode(value)
 	return &text, err
 }
 

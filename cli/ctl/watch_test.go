@@ -18,7 +18,7 @@ import (
 // Under steady writes, each batch has a change above its resolved timestamp.
 func TestWatchPrintsResolvedUnderSteadyWrites(t *testing.T) {
 	var out bytes.Buffer
-	w := &watching{options: &options{output: asJSON}, forms: forms{out: form.Escaped}}
+	w := &watching{options: &options{output: asJSON}, forms: forms{out: form.Auto}}
 	p := changePrinter{watching: w, out: &out}
 	printed := func(resolved uint64, changes ...watch.Change) string {
 		out.Reset()
@@ -70,7 +70,7 @@ func TestWatchAdvisesOnlyWhatWorksAfterARestore(t *testing.T) {
 
 func TestRestoreAcceptsTheTimeThatWatchPrints(t *testing.T) {
 	var out bytes.Buffer
-	p := changePrinter{watching: &watching{options: &options{}, forms: forms{out: form.Escaped}}, out: &out}
+	p := changePrinter{watching: &watching{options: &options{}, forms: forms{out: form.Auto}}, out: &out}
 	commit := timestamp.Compose(time.Now().AddDate(0, 0, -2).UnixMilli(), 3)
 	require.NoError(t, p.printChange(&watch.Change{Key: []byte("a"), CommitTS: commit}))
 	printed, _, _ := strings.Cut(out.String(), "  put")

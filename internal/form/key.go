@@ -86,6 +86,16 @@ func (f KeyForm) Show(key []byte) string {
 	return showText(key)
 }
 
+// Quote formats a key for a sentence, as Auto does, between double quotes. A tuple has such quotes itself, and
+// gets single ones.
+func Quote(key []byte) string {
+	text := Auto.Show(key)
+	if strings.Contains(text, tupleEscape) {
+		return "'" + text + "'"
+	}
+	return `"` + strings.ReplaceAll(text, `"`, `\"`) + `"`
+}
+
 // Parse reads a key. Auto and Escaped read the same words.
 func (f KeyForm) Parse(word string) ([]byte, error) {
 	key, _, err := f.parse(word)
@@ -103,6 +113,22 @@ func (f KeyForm) ParsePrefix(word string) (keyrange.Range, error) {
 	return keyrange.Prefix(key), err
 }
 
+// ShowPrefix returns a word for a range that ParsePrefix has returned. Auto reads it as the same range.
+func ShowPrefix(r keyrange.Range) string {
+	word := Auto.Show(r.Start)
+	if same, _ := Auto.ParsePrefix(word); bytes.Equal(same.End, r.End) { // Auto reads what it shows
+		return word
+	}
+	if len(r.End) > len(r.Start) { // the word has ended with a tuple
+		for at := range r.Start {
+			if text, rest := showTuple(r.Start[at:]); len(rest) == 0 {
+				return showEscapedFirst(r.Start[:at]) + `\` + text
+			}
+		}
+	}
+	return showEscapedFirst(r.Start)
+}
+
 func (f KeyForm) parse(word string) (key []byte, endsWithTuple bool, err error) {
 	switch {
 	case f.Plain() != Escaped:
@@ -116,20 +142,27 @@ func (f KeyForm) parse(word string) (key []byte, endsWithTuple bool, err error) 
 	return parseKey(word)
 }
 
-// Doubt returns a warning if Auto reads a word as another key than its writer probably means, and else "".
+// Doubt returns a warning if this form reads a word as another key than its writer probably means, and else "".
 // Auto.Show prints no such word.
-func Doubt(word string) string {
-	if strings.Contains(word, ellipsis) {
-		return "has an ellipsis, which stands for the rest of a key that was too long to show"
+func (f KeyForm) Doubt(word string) string {
+	if f.Plain() == Escaped && strings.Contains(word, Ellipsis) {
+		return "has an ellipsis, which stands for a part of a key that was too long to show"
 	}
-	if key, err := Tuple.Parse(word); err == nil && strings.HasPrefix(word, "(") {
-		return `is read as text; the tuple is written '\` + Tuple.Show(key) + `'`
+	if f == Tuple || !strings.HasPrefix(word, "(") && (f.Plain() != Text || !strings.HasPrefix(word, tupleEscape)) {
+		return ""
 	}
-	return ""
+	key, err := Tuple.Parse(word)
+	switch {
+	case err != nil:
+		return ""
+	case f.Plain() == Text:
+		return "is no tuple in the form text, which has no escapes"
+	}
+	return `is read as text; the tuple is written '\` + strings.TrimPrefix(Tuple.Show(key), `\`) + "'"
 }
 
-// ellipsis marks a key that is not shown whole.
-const ellipsis = "…"
+// Ellipsis marks a key that is not shown whole. Auto.Show escapes it within a key.
+const Ellipsis = "…"
 
 // isText reports whether a key is UTF-8 without control characters other than white space. Such a key can be
 // a tuple by accident: "&" is (false).
@@ -168,7 +201,7 @@ func showLikelyTuple(key []byte) string {
 	return `\` + text + showEscapedFirst(rest)
 }
 
-var lookalikes = strings.NewReplacer("  ", ` \x20`, ellipsis, `\u2026`)
+var lookalikes = strings.NewReplacer("  ", ` \x20`, Ellipsis, `\u2026`)
 
 // showText is Escaped.Show, and also escapes what a reader would overlook or misread.
 func showText(b []byte) string {

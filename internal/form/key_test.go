@@ -88,6 +88,7 @@ func TestATupleAsPrefixSelectsWholeElements(t *testing.T) {
 	} {
 		r, err := Auto.ParsePrefix(word)
 		require.NoError(t, err)
+		require.Equal(t, word, ShowPrefix(r))
 		for i, key := range [][]any{{"t", "acme"}, {"t", "acme", 1}, {"t", "acme\x00b"}, {"t", "acme2"}} {
 			require.Equal(t, want[i], r.Contains(tuple.Pack(key...)), "%s, %q", word, key)
 		}
@@ -95,9 +96,11 @@ func TestATupleAsPrefixSelectsWholeElements(t *testing.T) {
 }
 
 func TestDoubts(t *testing.T) {
-	require.Contains(t, Doubt(`("t", "acme")`), `the tuple is written '\("t","acme")'`)
-	require.Contains(t, Doubt("user/…/name"), "too long to show")
-	require.Empty(t, Doubt("(draft)"))
+	require.Contains(t, Auto.Doubt(`("t", "acme")`), `the tuple is written '\("t","acme")'`)
+	require.Contains(t, Auto.Doubt("user/…/name"), "too long to show")
+	require.Contains(t, KeyForm(Text).Doubt(`\("t")`), "no tuple in the form text")
+	require.Empty(t, Auto.Doubt("(draft)"))
+	require.Empty(t, Tuple.Doubt(`("t")`))
 }
 
 func requireReadBack(t require.TestingT, key []byte) {
@@ -105,7 +108,7 @@ func requireReadBack(t require.TestingT, key []byte) {
 	again, err := Auto.Parse(shown)
 	require.NoError(t, err)
 	require.Equal(t, string(key), string(again), shown)
-	require.Empty(t, Doubt(shown))
+	require.Empty(t, Auto.Doubt(shown))
 	require.NotRegexp(t, `^[- ]| $|  |'`, shown)
 	require.False(t, strings.ContainsFunc(shown, func(r rune) bool { return !unicode.IsPrint(r) }), shown)
 
@@ -126,7 +129,7 @@ func TestEachKeyIsReadBack(t *testing.T) {
 
 // A word that has a meaning without tuples keeps it, so no script selects other keys than its author meant.
 func FuzzKey(f *testing.F) {
-	for _, word := range []string{`("a",1)`, `\("a",(1.5,nil))\xff`, `\\(1)`, `a\x00`, packed("a", 1), "\x21\xff"} {
+	for _, word := range []string{`("a",1)`, `\("a",(1.5,nil))\xff`, `\\(1)`, `app/\(1)`, `\(false)`, `a\x00`, packed("a", 1), "\x21\xff"} {
 		f.Add(word)
 	}
 	f.Fuzz(func(t *testing.T, word string) {
@@ -137,5 +140,10 @@ func FuzzKey(f *testing.F) {
 			require.Equal(t, plain, key)
 		}
 		requireReadBack(t, key)
+		if r, err := Auto.ParsePrefix(word); err == nil {
+			same, err := Auto.ParsePrefix(ShowPrefix(r))
+			require.NoError(t, err)
+			require.Equal(t, r, same)
+		}
 	})
 }

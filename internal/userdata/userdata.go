@@ -11,18 +11,26 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+
+	"github.com/shoal-kv/shoal/internal/form"
 )
 
 // Key is a user's key, or a stored key that contains one.
 type Key []byte
 
-// Format implements fmt.Formatter. The verb %q prints `key "ab"`, and all others print `key 6162`. A
-// precision limits the number of bytes.
+// Format implements fmt.Formatter. The verb %q prints `key "ab"` or `key '\("ab",1)'`, and all others print
+// `key 6162`. A precision limits the number of bytes.
 func (k Key) Format(s fmt.State, verb rune) {
 	if verb != 'q' {
-		verb = 'X'
+		_, _ = fmt.Fprintf(s, "key "+fmt.FormatString(s, 'X'), []byte(k)) // a State does not fail
+		return
 	}
-	_, _ = fmt.Fprintf(s, "key "+fmt.FormatString(s, verb), []byte(k)) // a State does not fail
+	omitted := ""
+	if limit, ok := s.Precision(); ok && len(k) > limit {
+		k, omitted = k[:limit], form.Ellipsis
+	}
+	quoted := form.Quote(k)
+	_, _ = fmt.Fprint(s, "key ", quoted[:len(quoted)-1], omitted, quoted[len(quoted)-1:])
 }
 
 // String is for zap.Stringer.
@@ -53,9 +61,10 @@ var openQuote = regexp.MustCompile(`^((?:[^"]|"(?:[^"\\]|\\.)*")*"(?:[^"\\]|\\.)
 var (
 	hexKey   = regexp.MustCompile(`(\bkey )([0-9A-Fa-f]{2,})()\b`)
 	hexRange = regexp.MustCompile(`(\[)([0-9A-Fa-f]*, [0-9A-Fa-f]*)(\))`)
-	// quotedKey also matches the bytes in a message of protobuf, and the parameters of requests that are keys. A
-	// key that is cut off ends with its field or its line.
-	quotedKey = regexp.MustCompile(`((?:[kK]eys? |\bhex |\w:)\\")((?:[^\\"\n]|\\\\(?:\\["\\])?|\\[^\\"\n])*)(\\"|)`)
+	// quotedKey also matches the bytes in a message of protobuf, and the parameters of requests that are keys.
+	// Its last three groups are for a tuple. A key that is cut off ends with its field or its line.
+	quotedKey = regexp.MustCompile(`((?:[kK]eys? |\bhex |\w:)\\")((?:[^\\"\n]|\\\\(?:\\["\\])?|\\[^\\"\n])*)(\\"|)|` +
+		`(\bkey ')((?:[^\\"'\n]|\\.)*)('|)`)
 	// notHex matches the byte of a key that package hex complains about.
 	notHex = regexp.MustCompile(`(invalid byte: )(U\+[0-9A-F]{4}(?: '[^']{0,6}')?)()`)
 	// ruleName matches the names that `ctl placement replicas` makes of keys.
@@ -96,7 +105,7 @@ func replace(line []byte, template string, quoted func(key string) string) []byt
 	var out []byte
 	done := 0
 	for _, at := range quotedKey.FindAllSubmatchIndex(line, -1) {
-		start, end := at[4], at[5]
+		start, end := max(at[4], at[10]), max(at[5], at[11]) // a group that has not matched is at -1
 		out = append(out, replaceUnquoted(line[done:start], template)...)
 		out = append(out, quoted(string(line[start:end]))...)
 		done = end

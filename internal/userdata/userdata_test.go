@@ -7,6 +7,10 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
+
+	"github.com/shoal-kv/shoal/test/testkit/anykey"
+	"github.com/shoal-kv/shoal/tuple"
 )
 
 func TestTheTypesAreHiddenWhateverTheWordsAroundThem(t *testing.T) {
@@ -21,13 +25,23 @@ func TestTheTypesAreHiddenWhateverTheWordsAroundThem(t *testing.T) {
 		{"%x", key, "key 61225CFFE280BA0A", "key ?"},
 		{"%.2v", key, "key 6122", "key ?"},
 		{"%q", key, `key "a\"\\\xff›\n"`, `key "?"`},
-		{"%.1q", key, `key "a"`, `key "?"`},
+		{"%.1q", key, `key "a…"`, `key "?"`},
+		{"%q", Key(tuple.Pack(`it's key "a"`, "b:", 1)), `key '\("it\x27s key \"a\"","b:",1)'`, `key '?'`},
+		{"%.5q", Key(tuple.Pack("a", "secret")), `key '\("a")\x02s…'`, `key '?'`},
 		{"%v", Range([]byte("a"), nil), "[61, )", "[?)"},
 	} {
 		require.Equal(t, tc.shown, fmt.Sprintf(tc.verb, tc.value))
 		line := func(text string) []byte { return []byte(strconv.Quote("unheard-of " + text + " in region 3132")) }
 		require.Equal(t, string(line(tc.hidden)), string(Hide(line(tc.shown))))
 	}
+}
+
+func TestEachQuotedKeyIsHidden(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		key := Key(anykey.Key().Draw(t, "key"))
+		hidden := Hide([]byte(inLine(fmt.Sprintf("%q and %.9q differ", key, key))))
+		require.Regexp(t, `^\[error="key (\\"\?\\"|'\?') and key (\\"\?\\"|'\?') differ"\] \[next="field"\]$`, string(hidden))
+	})
 }
 
 // inLine returns a text as a field in a line of a log.
@@ -43,6 +57,7 @@ func requireHidden(t *testing.T, cases map[string]string) {
 func TestAKeyThatIsCutOffIsHidden(t *testing.T) {
 	requireHidden(t, map[string]string{
 		`locked:<primary_lock:"secr`: `locked:<primary_lock:"?`,
+		`key '\("a","secr`: `key '?`,
 		`key "secr\`:                 `key "?`,
 		`key "secr\"et`:              `key "?`,
 	})

@@ -99,9 +99,9 @@ func LocateGap(g *watch.Gap) string {
 	text := DescribeGap(g)
 	switch {
 	case len(g.End) > 0:
-		return fmt.Sprintf("%s in the keys from %q to %q", text, g.Start, g.End)
+		return fmt.Sprintf("%s in the keys from %s to %s", text, form.Quote(g.Start), form.Quote(g.End))
 	case len(g.Start) > 0:
-		return fmt.Sprintf("%s in the keys from %q on", text, g.Start)
+		return fmt.Sprintf("%s in the keys from %s on", text, form.Quote(g.Start))
 	}
 	return text
 }

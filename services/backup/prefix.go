@@ -76,14 +76,14 @@ func (p *moving) checkCopied(ctx context.Context, done *Restored) error {
 	case key != nil || err != nil:
 		return errors.Annotate(err, "all is loaded, but the target cannot be read")
 	case done.Expired+done.Leased > 0:
-		return errors.Errorf("no key is restored, because those with the prefix %q have expired or had a lease: "+
-			"--permanent restores them", p.Prefix)
+		return errors.Errorf("no key is restored, because those with the prefix %s have expired or had a lease: "+
+			"--permanent restores them", form.Quote(p.Prefix))
 	case done.Total.Rows+done.Changes > 0:
-		return errors.Errorf("no key is restored, because those with the prefix %q were deleted before that moment: "+
-			"give an earlier --until", p.Prefix)
+		return errors.Errorf("no key is restored, because those with the prefix %s were deleted before that moment: "+
+			"give an earlier --until", form.Quote(p.Prefix))
 	}
-	return errors.Errorf("no key is restored, because the backup has none with the prefix %q: check it, and name the "+
-		"keyspace of the keys with --keyspace", p.Prefix)
+	return errors.Errorf("no key is restored, because the backup has none with the prefix %s: check it, and name the "+
+		"keyspace of the keys with --keyspace", form.Quote(p.Prefix))
 }
 
 // markedBytes is how much of the target's prefix a mark has.
@@ -120,8 +120,8 @@ func (p *moving) chooseTarget(context.Context) error {
 	m := p.chain[0]
 	p.Keyspace = cmp.Or(p.ToKeyspace, p.Keyspace, p.source)
 	if m.Cluster == p.id && p.Keyspace == p.source && keyrange.Prefix(p.Prefix).Overlaps(keyrange.Prefix(p.ToPrefix)) {
-		return errors.Errorf("the target %q shares keys with the source %q, which clients may use: name other keys with "+
-			"--to-prefix or --to-keyspace", p.ToPrefix, p.Prefix)
+		return errors.Errorf("the target %s shares keys with the source %s, which clients may use: name other keys with "+
+			"--to-prefix or --to-keyspace", form.Quote(p.ToPrefix), form.Quote(p.Prefix))
 	}
 	return nil
 }
@@ -180,7 +180,8 @@ func (p *moving) checkTarget(ctx context.Context) error {
 		return err
 	}
 	return p.blame(ctx, own,
-		errors.Errorf("the target is not empty: it has the key %q. Choose another --to-prefix or --to-keyspace", key))
+		errors.Errorf("the target is not empty: it has the key %s. Choose another --to-prefix or --to-keyspace",
+			form.Quote(key)))
 }
 
 // firstKey returns the first key of the target, or nil.
@@ -234,7 +235,7 @@ func (p *moving) copy(ctx context.Context) (done Restored, err error) {
 				expired[string(r.Key)], r.Delete = true, true
 			}
 			if r.Key = slices.Concat(p.ToPrefix, r.Key[len(p.Prefix):]); len(r.Key) == 0 {
-				return errors.Errorf("the key %q would become empty: give a --to-prefix", p.Prefix)
+				return errors.Errorf("the key %s would become empty: give a --to-prefix", form.Quote(p.Prefix))
 			}
 			if r.Version > 0 {
 				done.Changes++

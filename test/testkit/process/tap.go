@@ -26,8 +26,8 @@ type Tap struct {
 	blocked string
 	// losses counts the calls of LoseAnswers by kind of ports.
 	losses map[string]int
-	// doomed is whether the next request to a store with the text loses its answer.
-	doomed atomic.Bool
+	// doomed counts down the requests to stores that have the text. The one that reaches 0 loses its answer.
+	doomed atomic.Int64
 	// late has the longest delay of answers by kind of ports.
 	late map[string]time.Duration
 	// delay is the pause before each write.
@@ -114,7 +114,10 @@ func (w *Tap) LoseAnswers(ports string) {
 
 // LoseAnswerToText is LoseAnswers for the connection that next carries the tap's text to a store. That
 // connection need not be open yet.
-func (w *Tap) LoseAnswerToText() { w.doomed.Store(true) }
+func (w *Tap) LoseAnswerToText() { w.LoseAnswerToTextAfter(0) }
+
+// LoseAnswerToTextAfter is LoseAnswerToText after n requests with the text have passed.
+func (w *Tap) LoseAnswerToTextAfter(n int64) { w.doomed.Store(n + 1) }
 
 // Delay makes each link slow: a proxy pauses before it passes on what it has read, which is at most 32 KiB.
 func (w *Tap) Delay(d time.Duration) { w.delay.Store(int64(d)) }
@@ -184,7 +187,7 @@ func (w *Tap) pass(from net.Conn, ports, address string) {
 		})
 	})
 	w.copy(to, from, ports, func(hasText bool) bool {
-		if hasText && ports == StorePorts && w.doomed.Swap(false) {
+		if hasText && ports == StorePorts && w.doomed.Add(-1) == 0 {
 			doomed.Store(true)
 		}
 		return false
