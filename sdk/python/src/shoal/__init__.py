@@ -29,6 +29,7 @@ from ._errors import (
     UnsupportedError,
 )
 from ._page import Page
+from ._tracing import tag
 from ._values import Attempt, Batch, Change, Entry, Row, time_of, timestamp_at
 
 __all__ = [
@@ -63,6 +64,7 @@ __all__ = [
     "Watch",
     "aio",
     "connect",
+    "tag",
     "time_of",
     "timestamp_at",
 ]
