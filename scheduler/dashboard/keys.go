@@ -75,7 +75,7 @@ func (p *printer) boundary(stored []byte) string {
 	}
 	// The history keeps only the first groups of a long key.
 	if key, whole := decode(memcomparable.Encode(slices.Clip(stored), nil)); whole {
-		return p.inKeyspace(key) + "…"
+		return p.inKeyspace(key) + form.Ellipsis
 	}
 	return "(stored as) " + form.Auto.Show(stored)
 }
@@ -133,7 +133,7 @@ func locate(s Source, r *http.Request) (any, error) {
 	}
 	for _, holder := range s.Regions(key, keyrange.After(key)) {
 		if found, ok := s.Region(holder.ID()); ok {
-			return locatedJSON{regionOf(s, found), form.Doubt(query.Get("key"))}, nil
+			return locatedJSON{regionOf(s, found), form.Auto.Doubt(query.Get("key"))}, nil
 		}
 	}
 	return nil, &refusal{http.StatusNotFound, "no region is known to hold this key: a split or merge is being reported; ask again"}
