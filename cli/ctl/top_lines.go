@@ -279,6 +279,8 @@ func topRows(t table.Writer, by string, lines []topLine, limit int) {
 		}
 		if by == byPrefix && l.Prefix == "" {
 			l.Prefix = "(various)"
+		} else if prefix, err := form.Escaped.Parse(l.Prefix); err == nil { // the line has the form for JSON
+			l.Prefix = form.Auto.Show(prefix)
 		}
 		name := cut(l.Name, longestClient)
 		if by == byTag {
