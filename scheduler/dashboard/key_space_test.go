@@ -194,7 +194,7 @@ func tryAMonitor(t *testing.T, b *browser.Browser) {
 	says(b, "picked", "(hidden)")
 	require.NotContains(t, b.Text("picked"), "one by one")
 	require.Contains(t, b.Text("prefixes"), "(hidden) shop 100 %")
-	require.Regexp(t, `^Hottest: from the first key to \(hidden\): [^:]*/s$`, b.Text("heatAt"))
+	require.Regexp(t, `^Hottest: from \(hidden\) to \(hidden\): [^:]*/s$`, b.Text("heatAt"))
 	lookUp(b, "a", "admin")
 	require.NotRegexp(t, `\d{6}<img|cart/|stock/|\(hex\)|Pz8`, b.Eval(`document.body.innerText`))
 	require.Equal(t, "live", b.Text("live"))
