@@ -88,7 +88,7 @@ func TestJudge(t *testing.T) {
 		tc.trouble(a)
 		a.judge()
 		a.conclude(a.Findings)
-		require.Contains(t, a.verdict(borderForm{Form: form.Escaped}), tc.verdict, name)
+		require.Contains(t, a.verdict(borderForm{KeyForm: form.Auto}), tc.verdict, name)
 		all := ""
 		for _, f := range a.Findings {
 			all += f.Text + "\n"

@@ -36,7 +36,7 @@ func TestTroubledRegionsFitATerminal(t *testing.T) {
 	w := table.NewWriter()
 	w.SetOutputMirror(&out)
 	w.SetStyle(table.StyleLight)
-	regionRows(w, []api.Region{r}, borderForm{Form: form.Escaped},
+	regionRows(w, []api.Region{r}, borderForm{KeyForm: form.Auto},
 		&column{name: "epoch", value: func(api.Region) string { return "version 3, conf 6" }})
 	w.Render()
 	for line := range strings.Lines(out.String()) {

@@ -57,7 +57,7 @@ func requireHidden(t *testing.T, cases map[string]string) {
 func TestAKeyThatIsCutOffIsHidden(t *testing.T) {
 	requireHidden(t, map[string]string{
 		`locked:<primary_lock:"secr`: `locked:<primary_lock:"?`,
-		`key '\("a","secr`: `key '?`,
+		`key '\("a","secr`:           `key '?`,
 		`key "secr\`:                 `key "?`,
 		`key "secr\"et`:              `key "?`,
 	})
