@@ -142,9 +142,7 @@ type shoalCluster struct {
 
 // run starts the playground and returns the scheduler's address.
 func (c *shoalCluster) run(ctx context.Context, o playground.Options) (pd string, err error) {
-	if o.PortOffset, err = o.FreeOffset(); err != nil {
-		return "", err
-	}
+	o.FreePorts = true
 	ready := make(chan string, 1)
 	o.Ready = func(pd string) { ready <- pd }
 	var printed bytes.Buffer // valid when the playground has ended, like failure

@@ -1,27 +1,24 @@
 package playground
 
 import (
-	"math/rand/v2"
-
-	"github.com/pingcap/errors"
+	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/services/gateway"
 )
 
-// The offsets of FreeOffset keep all ports away from the defaults, and below those that Linux gives to
-// outgoing connections.
-const (
-	minFreeOffset = 1000
-	maxFreeOffset = 12000
-)
-
-// FreeOffset finds a PortOffset with which no port of the cluster is in use. Another process can still take
-// one of them before the playground starts, which then fails with an error that says so.
-func (o Options) FreeOffset() (int, error) {
-	var err error
-	for range 20 {
-		o.PortOffset = minFreeOffset + rand.IntN(maxFreeOffset-minFreeOffset)
-		if err = requireFree(o.plan(o.DataDir)); err == nil {
-			return o.PortOffset, nil
-		}
+// chooseFreePorts replaces each port that a playground can have, also those of the stores that it may add
+// later. Playgrounds that start at the same time get different ports.
+func (o *Options) chooseFreePorts() error {
+	usual := []int{gateway.Port}
+	for i := range o.Schedulers * schedulerStep {
+		usual = append(usual, o.schedulerPort()+i)
 	}
-	return 0, errors.Annotate(err, "found no free ports")
+	for i := range maxStores {
+		usual = append(usual, o.storePort()+i, statusPort+i)
+	}
+	free, err := rpc.FreeAddresses(o.Host, len(usual))
+	o.free = make(map[int]string)
+	for i, addr := range free {
+		o.free[usual[i]] = addr
+	}
+	return err
 }

@@ -1,16 +1,15 @@
 package playground
 
 import (
-	"fmt"
 	"path/filepath"
 
 	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/services/gateway"
 )
 
-// startGateway starts an HTTP gateway in the playground's own process. It returns a command that tries it,
-// and the function that stops it. The cluster is useful without a gateway, so a failure is only reported.
-func (p *playground) startGateway(pd string) (try string, stop func()) {
+// startGateway starts an HTTP gateway in the playground's own process. It returns its URL, and the
+// function that stops it. The cluster is useful without a gateway, so a failure is only reported.
+func (p *playground) startGateway(pd string) (url string, stop func()) {
 	if p.NoHTTP {
 		return "", func() {}
 	}
@@ -28,12 +27,7 @@ func (p *playground) startGateway(pd string) (try string, stop func()) {
 		_ = logger.Close() // it is empty
 		return "", func() {}
 	}
-	certificate := ""
-	if p.files.Enabled() {
-		certificate = `--cacert "$SHOAL_CACERT" --cert "$SHOAL_CERT" --key "$SHOAL_KEY" `
-	}
-	// The command only reads: a write would make the cluster hold transactions, and refuse raw keys.
-	return fmt.Sprintf("       curl %s%s/v1/scan\n", certificate, g.URL()), func() {
+	return g.URL(), func() {
 		g.Close()
 		_ = logger.Close() // nothing more will be logged
 	}

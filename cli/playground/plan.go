@@ -114,6 +114,9 @@ func orElse(n, otherwise int) int {
 }
 
 func (o *Options) at(port int) string {
+	if o.FreePorts {
+		return o.free[port]
+	}
 	return net.JoinHostPort(o.Host, strconv.Itoa(port+o.PortOffset))
 }
 
@@ -140,6 +143,10 @@ func (o *Options) requireSameGroup(dir, engine string) error {
 		len(found) != o.Schedulers {
 		return errors.Errorf("%s holds the data of a cluster with %d schedulers: say --pd %d, or choose another directory",
 			dir, len(found), len(found))
+	}
+	if o.FreePorts {
+		return errors.Errorf("%s holds the data of a cluster, whose members know each other's ports, and --free-ports is "+
+			"for a new cluster: choose an empty directory, or none", dir)
 	}
 	if engine == config.EngineMem {
 		return errors.Errorf("%s holds the data of a cluster, whose stores cannot go on with an engine in memory: choose an empty directory, or none", dir)

@@ -47,6 +47,8 @@ type Options struct {
 	StoreConfig, SchedulerConfig         string // files
 	DataDir, Tag                         string
 	Engine                               string // the configuration's engine if empty
+	// FreePorts replaces all ports by free ones.
+	FreePorts bool
 	// EnableTxn makes a new cluster hold transactions. Otherwise its first write decides.
 	EnableTxn bool
 	// InProcess runs all stores and schedulers in this process.
@@ -66,6 +68,11 @@ type Options struct {
 	Binary string
 	// Ready is called with the schedulers' addresses when every region has all its replicas; nil means nothing.
 	Ready func(pd string)
+
+	output        string    // table or json
+	answer        io.Writer // gets the line of -o json; nil without that flag
+	stopWithStdin bool
+	free          map[int]string // with FreePorts, the address that replaces each port
 
 	files       rpc.Files     // the certificates of all parts and of the playground; none for plain text
 	masterKey   string        // the file of that key; empty without Encrypt
@@ -88,6 +95,9 @@ started again by hand.
 
 The playground also serves the keys over HTTP, as "shoal http" does.
 
+With -o json, standard output gets one line when the cluster is ready, and all other text goes to standard error. The line has
+the fields "pd" (a list of host:port), "http" and "dashboard" (URLs), and "dir".
+
 With --tls each connection needs a certificate, also those of clients. When the cluster is ready, the command prints which.
 
 With --in-process the cluster is one process, which takes about a quarter of the memory; data directories are the same.
@@ -98,6 +108,7 @@ files of the parts are the playground's own; it ignores these keys in the file.`
   shoal playground --pd 3
   shoal playground --kv 5 --data-dir ./cluster --port-offset 100
   shoal playground --kv 1 --in-process --engine mem
+  shoal playground --in-process --free-ports -o json
   shoal playground --tls --encrypt
   shoal playground --kv.config store.toml --pd.config scheduler.toml
   shoal playground scale-out --kv 2
@@ -107,10 +118,23 @@ files of the parts are the playground's own; it ignores these keys in the file.`
 			signals := make(chan os.Signal, 4)
 			signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
 			defer signal.Stop(signals)
-			return Run(&opts, cmd.OutOrStdout(), signals)
+			if opts.stopWithStdin {
+				stopAtEnd(cmd.InOrStdin(), signals)
+			}
+			switch opts.output {
+			case "table":
+				return Run(&opts, cmd.OutOrStdout(), signals)
+			case "json":
+				opts.answer = cmd.OutOrStdout()
+				return Run(&opts, cmd.ErrOrStderr(), signals)
+			}
+			return errors.Errorf("--output is %q; it must be table or json", opts.output)
 		},
 	}
 	opts.register(cmd.Flags())
+	for _, fixed := range []string{"port-offset", "pd.port", "kv.port"} {
+		cmd.MarkFlagsMutuallyExclusive("free-ports", fixed)
+	}
 	cmd.AddCommand(displayCommand(), scaleOutCommand(), scaleInCommand())
 	return cmd
 }
@@ -135,6 +159,9 @@ func (o *Options) register(f *pflag.FlagSet) {
 	f.IntVar(&o.SchedulerPort, "pd.port", clientPort, "first `port` of the schedulers, which take two each")
 	f.IntVar(&o.StorePort, "kv.port", storePort, "first `port` of the stores; their status pages are at 20180…")
 	f.IntVar(&o.PortOffset, "port-offset", 0, "`number` added to all ports, for a second cluster beside the first")
+	f.BoolVar(&o.FreePorts, "free-ports", false, "choose ports that are free, for a new cluster beside any others")
+	f.StringVarP(&o.output, "output", "o", "table", "`format` of the addresses: table or json")
+	f.BoolVar(&o.stopWithStdin, "stop-with-stdin", false, "stop when standard input ends, as a pipe does with its program")
 	f.IntVar(&o.ReadyWithin, "db.timeout", 0,
 		"`seconds` after which a cluster that is not ready is given up; 0 means never")
 	f.BoolVarP(&o.Verbose, "verbose", "v", false, "print the command line of each process")
@@ -161,6 +188,11 @@ type playground struct {
 func Run(opts *Options, out io.Writer, signals <-chan os.Signal) (err error) {
 	if err := opts.validate(); err != nil {
 		return err
+	}
+	if opts.FreePorts {
+		if err := opts.chooseFreePorts(); err != nil {
+			return err
+		}
 	}
 	p := &playground{Options: opts, out: out, signals: signals}
 	if p.configs, err = opts.loadConfigs(); err != nil {
@@ -284,24 +316,37 @@ func (p *playground) watch() error {
 				continue
 			}
 			ready, late = true, nil
-			curl, stopGateway := p.startGateway(pd)
+			gateway, stopGateway := p.startGateway(pd)
 			defer stopGateway()
 			if p.Ready != nil {
 				p.Ready(pd)
 			}
 			p.printStoreIDs(ctx)
-			p.printf("ready: %s\n", pd)
-			first, _, _ := strings.Cut(pd, ",")
-			if p.files.Enabled() {
-				p.printf("  every client needs a certificate; for the commands below:\n  export %s\n", p.variables())
+			p.printReady(pd, gateway)
+			if err := p.printAddresses(pd, gateway); err != nil {
+				return err
 			}
-			p.printf("  see  %s/dashboard\n  try  %s kv put hello world\n       %s store\n%s  stop with Ctrl-C\n",
-				p.url(first), p.ctl(pd), p.ctl(pd), curl)
 		case <-late:
 			return errors.Errorf("the cluster is not ready after %d s (--db.timeout): %s",
 				p.ReadyWithin, whatIsMissing(ctx, api, p.Stores))
 		}
 	}
+}
+
+// printReady prints the address of the schedulers, and commands to try.
+func (p *playground) printReady(pd, gateway string) {
+	p.printf("ready: %s\n", pd)
+	first, _, _ := strings.Cut(pd, ",")
+	certificate, curl := "", ""
+	if p.files.Enabled() {
+		p.printf("  every client needs a certificate; for the commands below:\n  export %s\n", p.variables())
+		certificate = `--cacert "$SHOAL_CACERT" --cert "$SHOAL_CERT" --key "$SHOAL_KEY" `
+	}
+	if gateway != "" { // the command only reads: a write would make the cluster hold transactions, and refuse raw keys
+		curl = fmt.Sprintf("       curl %s%s/v1/scan\n", certificate, gateway)
+	}
+	p.printf("  see  %s/dashboard\n  try  %s kv put hello world\n       %s store\n%s  stop with Ctrl-C\n",
+		p.url(first), p.ctl(pd), p.ctl(pd), curl)
 }
 
 // printTable prints the stores and schedulers.
