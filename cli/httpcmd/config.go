@@ -33,9 +33,9 @@ type Config struct {
 	Drain config.Duration `toml:"drain"`
 	// OTLPEndpoint is the URL of an OpenTelemetry collector's port for gRPC, such as http://127.0.0.1:4317. The
 	// gateway sends it a span for each request with a sampled traceparent. Empty means no spans.
-	OTLPEndpoint string `toml:"otlp-endpoint"`
-	Log      log.Config      `toml:"log"`
-	Security Security        `toml:"security"`
+	OTLPEndpoint string     `toml:"otlp-endpoint"`
+	Log          log.Config `toml:"log"`
+	Security     Security   `toml:"security"`
 }
 
 // Security names the PEM files for a cluster with TLS, and the web pages that may use the gateway. The

@@ -77,7 +77,7 @@ type Contention struct {
 type contendedID struct {
 	keyspace uint32
 	// key is a key or, if the ID is that of a range, one of its bounds.
-	key              string
+	key            string
 	byStart, byEnd bool
 	// region is 0 unless the key is redacted, so that a key keeps its sum after a split.
 	region uint64

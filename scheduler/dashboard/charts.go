@@ -101,6 +101,10 @@ func tables(s Source, _ *http.Request) (any, error) {
 	}
 	for _, k := range shown.Contention.Keys {
 		shown.Printed.addKey(fromHex(k.Key))
+		if k.Range != nil {
+			shown.Printed.addKey(fromHex(k.Range.Start))
+			shown.Printed.addKey(fromHex(k.Range.End))
+		}
 	}
 	return shown, nil
 }

@@ -13,7 +13,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/proto/tag"
 	"github.com/shoal-kv/shoal/scheduler/dashboard"
 	"github.com/shoal-kv/shoal/scheduler/history"
 	"github.com/shoal-kv/shoal/test/testkit/browser"
@@ -30,6 +32,8 @@ func TestPageInABrowser(t *testing.T) {
 	contended := []registration.ContendedKey{
 		{Key: []byte("<b>stock</b>"), Region: 7, Waits: 4, Waited: time.Second}, {Redacted: true, Region: 8, Conflicts: 1},
 	}
+	contended[0].Range = new(keyrange.Prefix([]byte("<b>")))
+	contended[0].Losers, contended[0].Winners = tag.Once([]byte("<i>checkout</i>")), tag.Once([]byte("restock"))
 	f.history.Add(history.Report{At: wall, Store: 1, Activity: &registration.Activity{Contended: contended}})
 	s := serve(t, func() dashboard.Source {
 		if !leads.Load() {
@@ -58,7 +62,8 @@ func TestPageInABrowser(t *testing.T) {
 			"what others wrote is text")
 		require.Equal(t, 8.0, b.Eval(`document.querySelectorAll("#hottest tbody tr").length`))
 		require.Equal(t, true, b.Eval(`[...document.getElementById("strip").getContext("2d").getImageData(0, 0, 300, 10).data].some(c => c)`), "the strip is painted")
-		require.Regexp(t, `(?s)<b>stock</b>.*250 ms.*\(hidden\)`, b.Text("contention"))
+		require.Regexp(t, `(?s)<b>stock</b>.*scanned from <b> to <b\?.*<i>checkout</i>.*delayed by restock.*250 ms.*\(hidden\)`,
+			b.Text("contention"))
 		tryStrip(t, b)
 		require.Equal(t, false, b.Eval(wide))
 	}

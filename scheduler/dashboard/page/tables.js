@@ -78,7 +78,16 @@ function prefixes(list) {
 function contendedKey(k) {
   const sub = k.keyspace_id === undefined ? "" : keyspaceName(k.keyspace_id);
   if (k.redacted || k.key === HIDDEN) return { t: "(hidden)", tone: "soft", sub, cls: "wide" };
-  return { t: keyText(k.key) + (k.truncated ? "…" : ""), code: true, sub, cls: "wide" };
+  const t = keyText(k.key) + (k.truncated ? "…" : "");
+  const scanned = k.range &&
+    `scanned from ${keyText(k.range.start) || "the first key"} to ${keyText(k.range.end) || "the last key"}`;
+  return { t, code: true, sub: [sub, scanned].filter(Boolean).join(", "), cls: "wide" };
+}
+
+// A viewer with only the right monitor gets empty tags.
+function contendedTags(k) {
+  const [losers, winners] = [k.tags, k.winner_tags].map(tags => (tags || []).filter(Boolean).join(", "));
+  return { t: losers, sub: winners && "delayed by " + winners, cls: "wide" };
 }
 
 // A leader of an earlier release sends no contention.
@@ -88,8 +97,8 @@ function contention(c) {
   const list = c.contended, most = field => Math.max(...list.map(k => k[field])) || 1;
   text($("contentionSpan"), "in the last " + lasted(1000 * c.seconds));
   $("contentionAdvice").hidden = !list.length;
-  rows("contention", list, k => [k.keyspace_id, k.key, k.region], k => [
-    contendedKey(k), { region: k.region },
+  rows("contention", list, k => [k.keyspace_id, k.key, k.region, k.range?.start, k.range?.end], k => [
+    contendedKey(k), contendedTags(k), { region: k.region },
     { t: count(k.conflicts), bar: k.conflicts / most("conflicts") }, tight(count(k.waits)),
     { t: lasted(1000 * k.waited_seconds), bar: k.waited_seconds / most("waited_seconds") },
     tight(latency(k.waited_seconds / Math.max(1, k.waits))),
