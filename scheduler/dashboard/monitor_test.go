@@ -17,8 +17,10 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/audit"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/proto/tag"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/rpc/authority"
 	"github.com/shoal-kv/shoal/scheduler/dashboard"
@@ -68,8 +70,11 @@ func TestAMonitorSeesNoKey(t *testing.T) {
 	new(dashboard.Recorder).Record(f)
 	f.overview.Wall = wall.Add(time.Minute)
 	f.history.Add(history.Report{At: f.overview.Wall, Store: 9, Activity: &registration.Activity{
-		Contended: []registration.ContendedKey{{Key: []byte("stock/"), Conflicts: 1}},
-		Prefixes:  []registration.PrefixRate{{Prefix: []byte("stock/a")}},
+		Contended: []registration.ContendedKey{{
+			Key: []byte("stock/"), Range: new(keyrange.Prefix([]byte("stock/"))), Conflicts: 1,
+			Losers: tag.Once([]byte("acme")), Winners: tag.Once([]byte("acme")),
+		}},
+		Prefixes: []registration.PrefixRate{{Prefix: []byte("stock/a")}},
 	}})
 	member, ops := guarded(t, f)
 	answer := func(caller, path string) string {
@@ -86,6 +91,8 @@ func TestAMonitorSeesNoKey(t *testing.T) {
 		}
 	}
 	require.Contains(t, answer(ops, "tables"), "clients")
+	require.Contains(t, answer(member, "tables"), "acme")
+	require.NotContains(t, answer(ops, "tables"), "acme")
 	answer(member, "locate?key=a")
 	res, _ := get(t, ops+dashboard.API+"locate?key=a")
 	require.Equal(t, http.StatusForbidden, res.StatusCode, "repeated lookups would find the boundaries")
