@@ -52,7 +52,10 @@ var (
 		"scheduler/server",
 	}
 	// opaquePackages have types that a program only passes on. They keep what the list has, and add nothing.
-	opaquePackages = []string{"proto/access", "proto/consistency", "proto/keyspace", "proto/registration", "proto/usage"}
+	opaquePackages = []string{
+		"internal/keyrange", "proto/access", "proto/consistency", "proto/keyspace", "proto/registration", "proto/tag",
+		"proto/usage",
+	}
 )
 
 const packagesList = "promised/packages.txt"
