@@ -98,6 +98,7 @@ func tryKeyspaces(t *testing.T, b *browser.Browser) {
 	f := newFake(4).divide(registration.KeyspaceData, encoded("r\x00\x00\x01"), encoded("x\x00\x00\x01"), encoded("x\x00\x00\x01m"))
 	f.tables.Keyspaces, f.overview.KeyspaceNames = []api.Keyspace{{ID: 1, Name: "shop"}}, map[uint32]string{1: "shop"}
 	open(t, b, f, 1440)
+	require.Equal(t, "shop", b.Eval(`$("keyIn").selectedOptions[0].text`))
 	for i, want := range []string{"region 3;", "region 2;", "region 1;"} { // transactions, raw keys, no keyspace
 		b.Eval(fmt.Sprintf(`$("keyIn").selectedIndex = %d`, i))
 		lookUp(b, "a", want)

@@ -23,7 +23,7 @@ const button = (label, title, onclick) => Object.assign(el("button", "", label),
 const withCommands = s => s.split("`").map((part, i) => i % 2 ? el("code", "", part) : part);
 // entries updates the options of a select, which are pairs of a value and a label.
 function entries(select, list) {
-  const { value } = select;
+  const value = select.selectedOptions[0]?.value;
   if (!changed(select, list)) return;
   select.replaceChildren(...list.map(([v, label]) => new Option(label, v, false, String(v) === value)));
 }
