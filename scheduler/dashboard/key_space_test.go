@@ -54,7 +54,8 @@ func lookUp(b *browser.Browser, key, answer string) {
 func (f *fake) record(a registration.Activity) *fake {
 	for step := range time.Duration(3) {
 		f.overview.Wall = wall.Add((step - 2) * 10 * time.Second)
-		for i, own := range []registration.Activity{a, {Traffic: new(registration.Traffic)}, {Traffic: new(registration.Traffic)}} {
+		idle := registration.Activity{Traffic: new(registration.Traffic)}
+		for i, own := range []registration.Activity{a, idle, idle} {
 			own.Uptime, own.CPU, own.Disk = step*10*time.Second, step*own.CPU, a.Disk
 			f.history.Add(history.Report{At: f.overview.Wall, Store: uint64(i + 1), Activity: &own})
 		}
@@ -179,7 +180,8 @@ func tryAPhone(t *testing.T, b *browser.Browser) {
 		boundaries = append(boundaries, fmt.Sprintf("user/profile/%06d/name", i))
 	}
 	traffic := &registration.Traffic{Busiest: []registration.RegionRate{{ID: 44, Read: 1 << 20}}}
-	open(t, b, newFake(60).divide(registration.RawData, boundaries...).record(registration.Activity{Traffic: traffic}), 360)
+	f := newFake(60).divide(registration.RawData, boundaries...)
+	open(t, b, f.record(registration.Activity{Traffic: traffic}), 360)
 	labels := b.Eval(`plots.get($("heat")).axes[1]._values`).([]any)
 	require.Contains(t, labels, "…e/000043/name", "the hot row")
 	require.Equal(t, float64(len(labels)), b.Eval(`new Set(plots.get($("heat")).axes[1]._values).size`), labels)

@@ -122,7 +122,8 @@ func overviewOf(s Source) overviewJSON {
 		At:     o.Wall.UnixMilli(), ClusterID: decimal(o.ClusterID), Leader: o.Leader, Members: o.Members,
 		Version: o.Version, Data: o.Data, Leases: health.Leases.Count,
 		Regions: o.Regions, Heard: o.Heard, Halted: o.Halted, Room: roomOf(&o, resources), Printed: p,
-		Stores: []storeJSON{}, Feeds: feedsOf(&o), Running: operatorsOf(at, p, o.Running...), Ended: operatorsOf(at, p, o.Ended...),
+		Stores: []storeJSON{}, Feeds: feedsOf(&o),
+		Running: operatorsOf(at, p, o.Running...), Ended: operatorsOf(at, p, o.Ended...),
 	}
 	for _, store := range o.Stores {
 		shown.Stores = append(shown.Stores, storeOf(store, resources[store.ID()].CPU, o.Now))
