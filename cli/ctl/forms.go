@@ -60,8 +60,8 @@ func (f *forms) parsePrefix(word string) (keyrange.Range, error) {
 	return r, errors.Annotatef(err, "--prefix (--read-as is %s)", f.in)
 }
 
-// doubted returns a word, after a warning if it probably names another key than the user means. An error would
-// stop the scripts that do mean this key.
+// doubted returns a word, after a warning if it probably names another key than the user means. An error
+// would stop the scripts that do mean this key.
 func (f *forms) doubted(word string) string {
 	if doubt := f.in.Doubt(word); doubt != "" {
 		warnOf(f.owner, "'"+form.Printable(form.Shorten(word))+"' "+doubt)
@@ -69,9 +69,9 @@ func (f *forms) doubted(word string) string {
 	return word
 }
 
-// parseValue reads a value of the command line. It refuses a backslash unless --read-as says what it means. In
-// JSON or a Windows path it stands for itself, and in a value that a command has printed it begins an escape.
-// Either guess would silently change the other kind of value.
+// parseValue reads a value of the command line. It refuses a backslash unless --read-as says what it means.
+// In JSON or a Windows path it stands for itself, and in a value that a command has printed it begins an
+// escape. Either guess would silently change the other kind of value.
 func (f *forms) parseValue(word string) ([]byte, error) {
 	if strings.Contains(word, `\`) && !f.statesValues() {
 		return nil, errors.Errorf("the value '%s' has a backslash: add --read-as text to take it byte for byte, "+

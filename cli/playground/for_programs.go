@@ -21,8 +21,8 @@ type shownAddresses struct {
 	Dir       string `json:"dir"`
 }
 
-// printAddresses prints the line of -o json. A program would not notice that the gateway is missing before its
-// first request, so that is an error here.
+// printAddresses prints the line of -o json. A program would not notice that the gateway is missing before
+// its first request, so that is an error here.
 func (p *playground) printAddresses(pd, gateway string) error {
 	if p.answer == nil {
 		return nil

@@ -86,8 +86,8 @@ func (f KeyForm) Show(key []byte) string {
 	return showText(key)
 }
 
-// Quote formats a key for a sentence, as Auto does, between double quotes. A tuple has such quotes itself, and
-// gets single ones.
+// Quote formats a key for a sentence, as Auto does, between double quotes. A tuple has such quotes itself,
+// and gets single ones.
 func Quote(key []byte) string {
 	text := Auto.Show(key)
 	if strings.Contains(text, tupleEscape) {
@@ -103,8 +103,8 @@ func (f KeyForm) Parse(word string) ([]byte, error) {
 }
 
 // ParsePrefix returns the range of the keys that begin with a word; its Start is the word's key. A word that
-// ends with a tuple selects whole elements: \("a") does not select \("a\x00b"), although the bytes of that key
-// begin with those of \("a").
+// ends with a tuple selects whole elements: \("a") does not select \("a\x00b"), although the bytes of that
+// key begin with those of \("a").
 func (f KeyForm) ParsePrefix(word string) (keyrange.Range, error) {
 	key, endsWithTuple, err := f.parse(word)
 	if endsWithTuple {
@@ -142,8 +142,8 @@ func (f KeyForm) parse(word string) (key []byte, endsWithTuple bool, err error) 
 	return parseKey(word)
 }
 
-// Doubt returns a warning if this form reads a word as another key than its writer probably means, and else "".
-// Auto.Show prints no such word.
+// Doubt returns a warning if this form reads a word as another key than its writer probably means, and else
+// "". Auto.Show prints no such word.
 func (f KeyForm) Doubt(word string) string {
 	if f.Plain() == Escaped && strings.Contains(word, Ellipsis) {
 		return "has an ellipsis, which stands for a part of a key that was too long to show"

@@ -1,4 +1,4 @@
-// Package anykey generates keys that are hard to print and to read back, for property tests.
+// Package anykey (internal) generates keys that are hard to print and to read back, for property tests.
 package anykey
 
 import (
