@@ -56,8 +56,10 @@ func TestClaim(t *testing.T) {
 func TestRecipesAreAsPrinted(t *testing.T) {
 	source, err := os.ReadFile("recipes_test.go")
 	require.NoError(t, err)
-	recipes := strings.Split(string(source), "\n// recipe: ")[1:]
-	require.Len(t, recipes, 2)
+	sharing, err := os.ReadFile("sharing/sharing_test.go")
+	require.NoError(t, err)
+	recipes := strings.Split(string(source)+string(sharing), "\n// recipe: ")[1:]
+	require.Len(t, recipes, 3)
 	for _, recipe := range recipes {
 		name, after, _ := strings.Cut(recipe, "\n\n")
 		code, _, _ := strings.Cut(after, "\n\n// end of recipe")

@@ -6,6 +6,8 @@
 //
 // The cluster is ready when Start returns, and stops with the test; no goroutine and no file stays behind. By
 // default the stores keep their data in memory. A stopped store has its data again after a restart.
+//
+// Tests without faults can share one cluster, and each take a keyspace of it: see [StartShared].
 package shoaltest
 
 import (
@@ -41,7 +43,16 @@ type Cluster struct {
 // Start starts a cluster that stops with the test.
 func Start(t testing.TB, opts ...Option) *Cluster {
 	t.Helper()
-	o := local.Options{Dir: t.TempDir(), InMemory: true}
+	c, err := start(t.TempDir(), opts)
+	if err != nil {
+		t.Fatalf("shoaltest: the cluster does not start: %v", err)
+	}
+	t.Cleanup(c.Close)
+	return &Cluster{t: t, c: c}
+}
+
+func start(dir string, opts []Option) (*local.Cluster, error) {
+	o := local.Options{Dir: dir, InMemory: true}
 	o.Scheduler.Schedule = schedule.DefaultConfig()
 	o.Scheduler.Schedule.LowSpaceRatio, o.Scheduler.Schedule.HighSpaceRatio = 1, 1 // on a full disk too
 	for _, opt := range opts {
@@ -51,13 +62,13 @@ func Start(t testing.TB, opts ...Option) *Cluster {
 	defer cancel()
 	c, err := local.Start(ctx, o)
 	if err != nil {
-		t.Fatalf("shoaltest: the cluster does not start: %v", err)
+		return nil, err
 	}
-	t.Cleanup(c.Close)
 	if err := c.WaitWhole(ctx); err != nil {
-		t.Fatalf("shoaltest: %v", err)
+		c.Close()
+		return nil, err
 	}
-	return &Cluster{t: t, c: c}
+	return c, nil
 }
 
 // PD returns the scheduler's host:port for clients.
