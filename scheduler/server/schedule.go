@@ -36,14 +36,33 @@ func (t *term) schedule(lost <-chan struct{}) {
 		if n%machine.UpkeepEvery == 0 {
 			for _, upkeep := range []proposal{
 				t.machine.FinishRemovals, t.machine.FinishForgetting, t.machine.FinishReserving, t.machine.JudgeKeyspaces,
-				t.machine.FinishDeleting, t.machine.TendLeases,
+				t.machine.TendLeases,
 			} {
 				if err := t.sequencer.change(upkeep); err != nil {
 					return // every failed write ends the term
 				}
 			}
+			if err := t.deleteKeyspaces(); err != nil {
+				return
+			}
 		}
 	}
+}
+
+// deletionSteps limits the steps of deletions in one upkeep, because the balancers wait meanwhile.
+const deletionSteps = 64
+
+// deleteKeyspaces performs the steps that the deletions of keyspaces are ready for. With one step in each
+// upkeep, tests that each delete a keyspace would get ahead, and reach the limit of keyspaces.
+func (t *term) deleteKeyspaces() (err error) {
+	for step, more := 0, true; step < deletionSteps && more && err == nil; step++ {
+		err = t.sequencer.change(func(at machine.Now) (*machine.Save, error) {
+			save, err := t.machine.FinishDeleting(at)
+			more = save != nil
+			return save, err
+		})
+	}
+	return err
 }
 
 // logEnded logs an operator that has failed, repaired a region, or followed an administrator. Balancing never
