@@ -2,12 +2,14 @@ import { randomUUID } from "node:crypto";
 import { InvalidError, UnavailableError } from "./errors.js";
 import { expect, expectResults, Gateways, undetermined, type Options, type Request } from "./gateways.js";
 import { grant, type Lease } from "./lease.js";
-import { CALL, checkOptions, PUT, RANGE, SCAN } from "./options.js";
+import { CALL, checkOptions, PAGE, PUT, RANGE, SCAN } from "./options.js";
+import { readPage, type Page, type PageOptions } from "./page.js";
 import { Queues } from "./queues.js";
 import { Reader } from "./reader.js";
 import { Run } from "./run.js";
 import { inSteps, scan, type Row, type ScanOptions } from "./scan.js";
 import type { CallOptions } from "./scope.js";
+import { inSpan } from "./tracing.js";
 import { Snapshot, type PutOptions, type Transaction } from "./transaction.js";
 import { Updates, type Attempt } from "./update.js";
 import * as values from "./values.js";
@@ -114,7 +116,7 @@ export class DB implements AsyncDisposable {
     const run = this.#begin(options, levelOf(options), at);
     const holding = options.hold ? await hold(run.reader) : undefined;
     try {
-      const result = await fn(new Snapshot(run));
+      const result = await inSpan("view", async () => fn(new Snapshot(run)));
       run.check();
       return result;
     } finally {
@@ -146,6 +148,11 @@ export class DB implements AsyncDisposable {
   scan(options: ScanOptions & CallOptions = {}): AsyncGenerator<Row, void> {
     const run = this.#begin(checkOptions(options, SCAN, CALL));
     return inSteps(run, scan(run, options, false, false));
+  }
+
+  /** Snapshot.page in a view of its own. */
+  async page(options: PageOptions & CallOptions): Promise<Page> {
+    return readPage(this.#begin(checkOptions(options, PAGE, CALL)), options, false);
   }
 
   /** Transaction.put in a transaction of its own. */

@@ -28,6 +28,8 @@ from ._errors import (
     UndeterminedError,
     UnsupportedError,
 )
+from ._page import Page
+from ._tracing import tag
 from ._values import Attempt, Batch, Change, Entry, Row, time_of, timestamp_at
 
 __all__ = [
@@ -49,6 +51,7 @@ __all__ = [
     "LockLostError",
     "LockedError",
     "NotIntegerError",
+    "Page",
     "Row",
     "Snapshot",
     "ThrottledError",
@@ -61,6 +64,7 @@ __all__ = [
     "Watch",
     "aio",
     "connect",
+    "tag",
     "time_of",
     "timestamp_at",
 ]
