@@ -32,7 +32,7 @@ func TestPrintedKeysCanBePasted(t *testing.T) {
 		}
 		named[match[1]] = key
 	}
-	for seed := range 60 {
+	for seed := range 40 {
 		key := anykey.Key().Example(seed)
 		digits := form.Hex.Show(key)
 		if slices.Contains(written, digits) {

@@ -135,7 +135,11 @@ func (o *options) printContention(out io.Writer, c shownContention) error {
 			"If transactions are slow, %s shows who loads the stores.\n", span, o.ctl("top"))
 		return err
 	}
-	err := o.print(out, c, func(t table.Writer) { contentionRows(t, c.Keys) })
+	wrapKey := func(key string) string { return key }
+	if isTerminal(out) {
+		wrapKey = func(key string) string { return text.WrapHard(key, contendedKeyWidth) }
+	}
+	err := o.print(out, c, func(t table.Writer) { contentionRows(t, c.Keys, wrapKey) })
 	if err != nil || o.output != asTable {
 		return err
 	}
@@ -147,11 +151,11 @@ func (o *options) printContention(out io.Writer, c shownContention) error {
 	return err
 }
 
-// contendedKeyWidth is the width at which a key wraps. A key is never cut, because keys often differ only at
-// their ends.
+// contendedKeyWidth is the width at which a key wraps on a terminal. A key is never cut, because keys often
+// differ only at their ends. A pipe gets it in one line, which the next command accepts.
 const contendedKeyWidth = 32
 
-func contentionRows(t table.Writer, keys []contendedKey) {
+func contentionRows(t table.Writer, keys []contendedKey, wrapKey func(string) string) {
 	head(t, "keyspace", "key", "scanned range", "tags", "delayed by", "region>", "conflicts>", "waits>", "total wait>",
 		"mean wait>")
 	for _, k := range keys {
@@ -163,20 +167,18 @@ func contentionRows(t table.Writer, keys []contendedKey) {
 		}
 		total := time.Duration(k.WaitedSeconds * float64(time.Second))
 		mean := fmt.Sprintf("%.1fms", 1000*k.WaitedSeconds/float64(max(1, k.Waits)))
-		key := text.WrapHard(k.Key, contendedKeyWidth)
 		t.AppendRow(table.Row{
-			k.Keyspace, key, rangeCell(k.Range), tagsCell(k.Tags), tagsCell(k.WinnerTags), k.Region, k.Conflicts, k.Waits,
-			brief(total), mean,
+			k.Keyspace, wrapKey(k.Key), rangeCell(k.Range, wrapKey), tagsCell(k.Tags), tagsCell(k.WinnerTags), k.Region,
+			k.Conflicts, k.Waits, brief(total), mean,
 		})
 	}
 }
 
-func rangeCell(r *api.ContendedRange) string {
+func rangeCell(r *api.ContendedRange, wrapKey func(string) string) string {
 	if r == nil {
 		return ""
 	}
-	from := text.WrapHard("from "+cmp.Or(r.Start, "the first key"), contendedKeyWidth)
-	return from + "\n" + text.WrapHard("to "+cmp.Or(r.End, "the end"), contendedKeyWidth)
+	return wrapKey("from "+cmp.Or(r.Start, "the first key")) + "\n" + wrapKey("to "+cmp.Or(r.End, "the end"))
 }
 
 // tagsCell has a line for each tag. It is empty if the scheduler has hidden the tags.

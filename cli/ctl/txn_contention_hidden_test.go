@@ -14,7 +14,7 @@ import (
 )
 
 func TestTxnContentionNamesTheRightThatShowsKeys(t *testing.T) {
-	for key, namesRight := range map[string]bool{"??": true, "stock": false} {
+	for key, namesRight := range map[string]bool{"??": true, "stock": false, strings.Repeat("long/", 20): false} {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			var answer any = struct{}{} // no keyspaces
 			if strings.HasSuffix(r.URL.Path, "/contention") {
