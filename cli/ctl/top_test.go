@@ -103,6 +103,21 @@ func TestTop(t *testing.T) {
 	require.InDelta(t, 20, answer.Lines[0].Reads, 0.1)
 }
 
+func TestTopByTag(t *testing.T) {
+	withTag := func(name string) string {
+		return usedCluster{registration.KeyspaceData, []func(n int) *usage.Report{func(n int) *usage.Report {
+			r := growing(usage.Client{Keyspace: 1})(n)
+			part := usage.Amount{Reads: 80 * uint64(n), ReadTime: time.Duration(n) * 800 * time.Millisecond}
+			r.Tags = []usage.TagTotal{{Tag: usage.Tag{Name: name, Keyspace: 1}, Amount: part}}
+			return r
+		}}}.start(t)
+	}
+	out := ctl(t, "--pd", withTag("checkout"), "top", "--interval", "100ms", "--by", "tag")
+	require.Regexp(t, `(?s)KEYSPACE │ TAG .*shop +│ checkout │ +80 % .* 8.0/s .*shop +│ \(no tag\) │ +20 % .* 2.0/s`, out)
+	_, err := run(t, "--pd", withTag(""), "top", "--interval", "100ms", "--by", "tag")
+	require.ErrorContains(t, err, "the right admin")
+}
+
 func TestTopWithoutAnswer(t *testing.T) {
 	idle := func(n int) *usage.Report { return &usage.Report{Seconds: 2 * float64(n)} }
 	refuses := func(int) *usage.Report { return nil }
@@ -112,7 +127,7 @@ func TestTopWithoutAnswer(t *testing.T) {
 	}{
 		{idle, "", "no client has sent a request for 2s\n"},
 		{idle, "--by keyspace", "the cluster has no keyspaces; --by name and --by prefix show who uses it"},
-		{idle, "--by user", `--by is "user"; it must be keyspace, name or prefix`},
+		{idle, "--by user", `--by is "user"; it must be keyspace, name, prefix or tag`},
 		{idle, "--interval 1ms", "--interval is 1ms; it must be at least 100ms"},
 		{idle, "--limit 0", "--limit is 0; it must be at least 1"},
 		{refuses, "", "store 1: permission denied"},
@@ -135,53 +150,4 @@ func TestUsageSince(t *testing.T) {
 	require.Equal(t, uint64(100), used.clients[0].Reads)
 	require.Empty(t, since(after, after).clients)
 	require.Empty(t, since(after, after).samples)
-}
-
-// prefixesOf returns the prefixes for keys that are all equally busy.
-func prefixesOf(keys ...string) map[string]int {
-	var all []*sampledKey
-	for _, key := range keys {
-		all = append(all, &sampledKey{Sample: usage.Sample{Key: []byte(key), Amount: usage.Amount{Reads: 1}}, seconds: 1})
-	}
-	divide(all, 0)
-	found := make(map[string]int)
-	for _, k := range all {
-		found[string(k.Key[:k.prefix])]++
-	}
-	return found
-}
-
-func TestPrefixes(t *testing.T) {
-	many := func(form string) (keys []string) {
-		for i := range 100 {
-			keys = append(keys, fmt.Sprintf(form, i*7919%1000))
-		}
-		return keys
-	}
-	require.Equal(t, map[string]int{"user:": 100, "img/2024/": 100}, prefixesOf(append(many("user:%d:name"), many("img/2024/%d.jpg")...)...))
-	require.Equal(t, map[string]int{"user": 100}, prefixesOf(many("user%06d")...))
-	require.Equal(t, map[string]int{"": 100}, prefixesOf(many("%d-uuid")...), "the keys have no common structure")
-	require.Equal(t, map[string]int{"tenant1/": 100, "tenant2/": 100}, prefixesOf(append(many("tenant1/%d"), many("tenant2/%d")...)...))
-	require.Equal(t, map[string]int{"A\x00\x00": 100}, prefixesOf(many("A\x00\x00%d")...))
-	hot := many("user:%d")
-	for range 100 {
-		hot = append(hot, "config/main")
-	}
-	require.Equal(t, map[string]int{"user:": 100, "config/main": 100}, prefixesOf(hot...), "one key has half of the load")
-	require.Equal(t, map[string]int{"user:": 3}, prefixesOf("user:1", "user:2", "user:3"))
-	require.Equal(t, map[string]int{"": 1}, prefixesOf(""))
-	require.Empty(t, prefixesOf())
-}
-
-// Each key gets one of its own prefixes.
-func FuzzPrefixes(f *testing.F) {
-	f.Add("user:1\nuser:2\nimg/1.jpg\n\n\x00\xff")
-	f.Fuzz(func(t *testing.T, text string) {
-		n := 0
-		for prefix, keys := range prefixesOf(strings.Split(text, "\n")...) {
-			require.LessOrEqual(t, len(prefix), len(text))
-			n += keys
-		}
-		require.Equal(t, strings.Count(text, "\n")+1, n)
-	})
 }

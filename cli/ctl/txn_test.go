@@ -160,7 +160,7 @@ func (c txnCluster) scan(t *testing.T) {
 	require.Len(t, found, 200)
 	require.Equal(t, "scan/249", found[0].Key)
 	require.Equal(t, "scan/050", found[199].Key)
-	require.Equal(t, "OK\n", ctl(t, "kv", "del", "--prefix", "scan/"))
+	require.Regexp(t, `^OK: deleted [1-9]`, ctl(t, "kv", "del", "--prefix", "scan/"))
 	require.Equal(t, "[]\n", ctl(t, "kv", "scan", "--prefix", "scan/", "-o", "json"))
 }
 
@@ -199,7 +199,7 @@ func TestBoundariesThatAreNoKeys(t *testing.T) {
 		registration.TxnData: {"'order/17'", storedAs + "'order'"},
 		"":                   {"'order/17'", "'order'"},
 	} {
-		f := borderForm{form.Escaped, keySpace{data}}
+		f := borderForm{form.Auto, keySpace{data}}
 		require.Equal(t, want, [2]string{f.show(whole, "'"), f.show(part, "'")}, data)
 	}
 }
