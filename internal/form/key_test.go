@@ -52,9 +52,9 @@ func TestHowKeysAreShown(t *testing.T) {
 
 func TestTuplesAsPeopleTypeThem(t *testing.T) {
 	for word, key := range map[string]string{
-		`( "t", 'acme' , +7, )`: packed("t", "acme", 7),
-		`(null,b'\xff',1e3)`:    packed(nil, []byte{0xff}, 1000.0),
-		`app/\("a")\(1)`:        "app/" + packed("a", 1),
+		`( "t", 'acme' , +7 )`: packed("t", "acme", 7),
+		`(null,b'\xff',1e3)`:   packed(nil, []byte{0xff}, 1000.0),
+		`app/\("a")\(1)`:       "app/" + packed("a", 1),
 	} {
 		got, err := Tuple.Parse(word)
 		require.NoError(t, err)
@@ -65,6 +65,7 @@ func TestTuplesAsPeopleTypeThem(t *testing.T) {
 		`()`:                                 "it has no element",
 		`(acme)`:                             `expected "text", b"bytes", a number`,
 		`("a",,1)`:                           "or a tuple at ',1)'",
+		`("tenant",)`:                        "or a tuple at ')'",
 		`(1_000)`:                            "a number",
 		`(uuid(1))`:                          "a number",
 		`("a" 1)`:                            "expected a comma or ) at '1)'",

@@ -47,8 +47,9 @@ func parseKey(word string) (key []byte, endsWithTuple bool, err error) {
 	return key, endsWithTuple, nil
 }
 
-// tupleParser reads what showTuple writes. It also accepts spaces between elements, a comma after the last
-// element, strings in single quotes, and null.
+// tupleParser reads what showTuple writes. It also accepts spaces between elements, strings in single
+// quotes, and null. It refuses a comma after the last element: with an empty variable, the prefix
+// \("tenant",$ID) would select all tenants.
 type tupleParser struct{ rest string }
 
 func (p *tupleParser) expected(what string) error {
@@ -70,8 +71,8 @@ func (p *tupleParser) elements(depth int) ([]any, error) {
 		return nil, errors.Errorf("more than %d tuples are nested", deepestTuple)
 	}
 	elements := []any{}
-	for separated := true; !p.skip(")"); separated = p.skip(",") {
-		if !separated {
+	for !p.skip(")") {
+		if len(elements) > 0 && !p.skip(",") {
 			return nil, p.expected("a comma or )")
 		}
 		e, err := p.element(depth)
