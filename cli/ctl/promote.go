@@ -2,6 +2,7 @@ package ctl
 
 import (
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -80,8 +81,11 @@ func (p *promotions) run(cmd *cobra.Command, args []string) error {
 	}
 	took := time.Since(began)
 	for _, c := range done.Consumers {
-		cmd.PrintErrf("warning: consumer %q in keyspace %q cannot continue here: see \"After a restore\" in the guide to consumers\n",
-			c.Name, c.Keyspace)
+		name := strconv.Quote(c.Name)
+		if c.Keyspace != "" {
+			name += " in keyspace " + strconv.Quote(c.Keyspace)
+		}
+		cmd.PrintErrf("warning: consumer %s cannot continue here: see \"After a restore\" in the guide to consumers\n", name)
 	}
 	if p.output == asJSON {
 		return p.print(cmd.OutOrStdout(), shownPromotion{done, took.Seconds()}, nil)

@@ -305,3 +305,24 @@ func TestAPromotionLosesNothingSilently(t *testing.T) {
 	require.Equal(t, []backup.InheritedConsumer{{Name: "billing"}}, done.Consumers)
 	require.ErrorIs(t, openDB(t, s.standby).Ack(t.Context(), batch), shoal.ErrFenced)
 }
+
+// The log of the standby's generation ends without a fault, and only the damaged next one has the last commit.
+func TestAPromotionNoticesDamageInANewerGeneration(t *testing.T) {
+	s := newSites(t, "kv put --txn a 1")
+	_, stop := inBackground(t, "restore", s.place, "--follow")
+	s.awaitStandby()
+	stop()
+	first := s.generation
+	s.stopLog()
+	s.newGeneration()
+	s.atSource("kv put hidden 1")
+	s.awaitLog()
+	s.stopLog()
+	require.NoError(t, os.WriteFile(filepath.Join(s.generation, backup.ManifestName), []byte("damaged"), 0o600))
+
+	fail(t, "is only one generation", "promote", first)
+	fail(t, "has had commits up to", "promote")
+	fail(t, "a promotion has begun", "restore", s.place, "--follow")
+	ctl(t, "promote", "--without-bucket")
+	require.Equal(t, map[string]string{"a": "1"}, scanned(t))
+}

@@ -1,10 +1,12 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	stderrors "errors"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -119,6 +121,11 @@ func (p *promoting) openPlace(ctx context.Context, open func(string) (*storage.P
 	if len(p.from.Generations) == 0 {
 		return errors.Errorf("%s has no backup of cluster %d", place, p.record.Source.Cluster)
 	}
+	// Such a path has no later generations.
+	if g := p.from.Generations[0]; g.place == place && strings.Contains(place.String(), g.Name()) &&
+		!strings.Contains(p.record.Source.URL, g.Name()) {
+		return errors.Errorf("%s is only one generation: give the URL above it", place)
+	}
 	return p.from.checkKey(ctx)
 }
 
@@ -205,7 +212,26 @@ func (p *promoting) replayRest(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := p.checkNothingIsLeft(ctx); err != nil {
+		return err
+	}
 	return errors.Annotate(p.followSettings(ctx), "the latest grants and revocations cannot be applied")
+}
+
+// checkNothingIsLeft returns an error if a generation has had later commits than the standby has. The log of
+// an older generation may end without any fault, while that of a newer one is damaged.
+func (p *promoting) checkNothingIsLeft(ctx context.Context) error {
+	applied, finished := p.record.Progress.Applied, where(p.from.Generations, (*Generation).Finished)
+	for _, g := range finished[max(0, len(finished)-mostLogs):] {
+		if err := g.open(ctx); err != nil {
+			return err
+		}
+		if g.written() > applied {
+			return errors.Errorf("the replay ends at %s, but %s has had commits up to %s: %s", form.TimeOf(applied), g.place,
+				form.TimeOf(g.written()), cmp.Or(g.whyLogStops(), "it is not checked yet"))
+		}
+	}
+	return nil
 }
 
 // inheritedConsumers returns the consumers of the source. It omits the keyspaces that cannot be read, such as

@@ -91,7 +91,10 @@ func FollowAsStandby(ctx context.Context, c *Cluster, place *storage.Place, o St
 			return err
 		case err != nil:
 			text = err.Error() + "; the follower tries again"
-		case f.State == api.Promoting || f.State == api.Promoted:
+		case f.State == api.Promoting:
+			text = errPromoting.Error()
+			pauses.Reset()
+		case f.State == api.Promoted:
 			// To exit would also kill a promotion that runs in the follower's container.
 			s.Warn("the standby is promoted, and this follower does nothing any more: stop it")
 			<-ctx.Done()
@@ -115,6 +118,9 @@ func FollowAsStandby(ctx context.Context, c *Cluster, place *storage.Place, o St
 	return nil
 }
 
+var errPromoting = errors.NewNoStackError("a promotion has begun, so the standby follows no more, and accepts no writes " +
+	"yet: finish it with `shoal ctl promote`")
+
 // check returns an error if the cluster cannot follow the place. It changes nothing in the cluster: a wrong
 // address must not fence a cluster that serves programs.
 func (s *standby) check(ctx context.Context, o *StandbyOptions) error {
@@ -122,7 +128,9 @@ func (s *standby) check(ctx context.Context, o *StandbyOptions) error {
 	switch s.record = f.Fence; {
 	case err != nil:
 		return err
-	case f.State == api.Promoting || f.State == api.Promoted:
+	case f.State == api.Promoting:
+		return errPromoting
+	case f.State == api.Promoted:
 		return errors.Errorf("the cluster was promoted, and no longer follows cluster %d: disable this service. "+
 			"A new standby needs an empty cluster", f.Source.Cluster)
 	case f.State == api.Fenced:
