@@ -9,9 +9,9 @@ import (
 )
 
 func TestKeysThatBeginAlikeLookDifferent(t *testing.T) {
-	const tenant = `\x02tenant\x00\x02acme\x00\x02`
+	const tenant = "tenants/4f0c2a9e-77d1-acme-eu/"
 	lines := make([]topLine, 2)
-	lines[0].Prefix, lines[1].Prefix = tenant+`orders\x00`, tenant+`invoices\x00`
+	lines[0].Prefix, lines[1].Prefix = tenant+"orders/all", tenant+"invoices/all"
 	fill := func(t table.Writer) { topRows(t, byPrefix, lines, len(lines)) }
 	require.Contains(t, renderTable(0, fill), lines[1].Prefix, "a pipe gets whole keys")
 	require.Contains(t, renderTable(200, fill), lines[1].Prefix, "so does a wide terminal")

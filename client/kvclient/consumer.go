@@ -51,8 +51,8 @@ func writeConsumer(txn *keyclient.Txn, name string, row consumerRow) {
 	txn.Replace(consumerKey(name), value)
 }
 
-// ownSession returns a session as the row has it. A restore or a standby copies the row to another cluster, where
-// the cursors of the source must not acknowledge anything: their changes may not exist there.
+// ownSession returns a session as the row has it. A restore or a standby copies the row to another cluster,
+// where the cursors of the source must not acknowledge anything: their changes may not exist there.
 func (c *Client) ownSession(session uint64) uint64 { return session ^ c.Scheduler().ClusterID() }
 
 // readOwn returns the row of a consumer, unless the cursor's session has lost the name.

@@ -42,7 +42,7 @@ var drawnAs = map[string]string{
 	"Tx.Attempt": `"op":"update"`, "Tx.OnCommit": `"op":"update"`, "DB.OnAttempt": `"op":"update"`,
 	"DB.Now": `"op":"watch"`, "TimestampAt": `"op":"watch"`,
 	"Named": `"consumer":true`, "HoldFor": `"consumer":true`, "OldValues": `"consumer":true`, "Tx.Ack": `"consumer":true`,
-	"DB.Ack": `"consumer":true`, "DB.DeleteConsumer": `"consumer":true`,
+	"DB.Ack": `"consumer":true`, "DB.DeleteConsumer": `"consumer":true`, "WithTag": `"client":"go"`,
 }
 
 // A new call or option of package shoal needs a Call or a Step, a line in client_go.go, and one in drawnAs.
