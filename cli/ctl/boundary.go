@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"bytes"
 	"context"
 	"encoding/hex"
 	stderrors "errors"
@@ -63,12 +64,33 @@ func (s keySpace) userKey(boundary []byte) ([]byte, bool) {
 type borderForm struct {
 	form.KeyForm
 	keySpace
+	// prefix is that of the command's --keyspace, whose keys are shown as that command reads them.
+	prefix []byte
 }
 
 // borderFormOf returns the form for the cluster's boundaries.
 func borderFormOf(ctx context.Context, pd *pdapi.Client, f form.KeyForm) (borderForm, error) {
 	space, err := keySpaceOf(ctx, pd)
-	return borderForm{f, space}, err
+	return borderForm{KeyForm: f, keySpace: space}, err
+}
+
+// borderForm is borderFormOf for the regions of a scope.
+func (s *scope) borderForm(ctx context.Context, o *options, pd *pdapi.Client, f form.KeyForm) (borderForm, error) {
+	out, err := borderFormOf(ctx, pd, f)
+	if err != nil {
+		return out, err
+	}
+	return s.narrow(ctx, o, out)
+}
+
+// narrow makes a form show the keys of the scope's keyspace without their prefix.
+func (s *scope) narrow(ctx context.Context, o *options, out borderForm) (borderForm, error) {
+	if s.keyspace == "" {
+		return out, nil
+	}
+	all, err := s.whole(ctx, o)
+	out.prefix = all.Start
+	return out, err
 }
 
 // storedAs precedes a boundary that is not a user's key.
@@ -77,6 +99,11 @@ const storedAs = "(stored as) "
 // show returns the user's key at a boundary, between quotes.
 func (f borderForm) show(boundary []byte, quote string) string {
 	key, whole := f.userKey(boundary)
+	if own, ok := bytes.CutPrefix(key, f.prefix); ok && whole && len(own) > 0 {
+		key = own
+	} else if whole && len(f.prefix) > 0 {
+		return "(edge of the keyspace)"
+	}
 	shown := quote + f.Show(key) + quote
 	if !whole {
 		return storedAs + shown

@@ -47,12 +47,12 @@ shown with its replicas, as their stores see them.`,
 			case len(args) > 0 && (len(keys) > 0 || in.keyspace != ""):
 				return errors.New("both an ID and --at or --keyspace; one of them selects the region")
 			case len(args)+len(keys) == 0:
-				return opts.listRegions(cmd, &f, nil, func(ctx context.Context, pd *pdapi.Client) ([]api.Region, error) {
+				return opts.listRegions(cmd, &f, &in, nil, func(ctx context.Context, pd *pdapi.Client) ([]api.Region, error) {
 					return in.regions(ctx, opts, pd)
 				})
 			}
 			return opts.ask(cmd, args, func(ctx context.Context, pd *pdapi.Client, id uint64) error {
-				out, err := borderFormOf(ctx, pd, f.out)
+				out, err := in.borderForm(ctx, opts, pd, f.out)
 				if err != nil {
 					return err
 				}
@@ -109,7 +109,7 @@ type column struct {
 }
 
 // listRegions prints regions, with one more column if it is not nil.
-func (o *options) listRegions(cmd *cobra.Command, f *forms, more *column,
+func (o *options) listRegions(cmd *cobra.Command, f *forms, in *scope, more *column,
 	find func(ctx context.Context, pd *pdapi.Client) ([]api.Region, error),
 ) error {
 	return o.asking(cmd, func(ctx context.Context, pd *pdapi.Client) error {
@@ -121,7 +121,7 @@ func (o *options) listRegions(cmd *cobra.Command, f *forms, more *column,
 			_, err := fmt.Fprintln(cmd.OutOrStdout(), "none")
 			return err
 		}
-		out, err := borderFormOf(ctx, pd, f.out)
+		out, err := in.borderForm(ctx, o, pd, f.out)
 		if err != nil {
 			return err
 		}

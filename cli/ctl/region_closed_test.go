@@ -21,7 +21,7 @@ func TestWhatHoldsATimestamp(t *testing.T) {
 	require.NoError(t, err)
 	var got *closedState
 	require.NoError(t, json.Unmarshal(sent, &got))
-	got.nameKey(borderForm{form.Auto, keySpace{registration.TxnData}})
+	got.nameKey(borderForm{KeyForm: form.Auto, keySpace: keySpace{registration.TxnData}})
 	require.Equal(t, "what is older than 1m1s\nheld back by the lock on alice of transaction 6, which began 1m2s ago",
 		got.String())
 }

@@ -38,7 +38,7 @@ func regionScanCommand(opts *options, f *forms) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return opts.listRegions(cmd, f, nil, func(ctx context.Context, pd *pdapi.Client) ([]api.Region, error) {
+			return opts.listRegions(cmd, f, &in, nil, func(ctx context.Context, pd *pdapi.Client) ([]api.Region, error) {
 				space, err := keySpaceOf(ctx, pd)
 				if err != nil {
 					return nil, err
@@ -142,7 +142,7 @@ peers) or version (splits and merges).`,
 			if limit < 1 {
 				return errors.Errorf("--limit is %d; it must be at least 1", limit)
 			}
-			return opts.listRegions(cmd, f, how.column, func(ctx context.Context, pd *pdapi.Client) ([]api.Region, error) {
+			return opts.listRegions(cmd, f, &in, how.column, func(ctx context.Context, pd *pdapi.Client) ([]api.Region, error) {
 				return in.top(ctx, opts, pd, how, limit)
 			})
 		},
@@ -199,7 +199,7 @@ func regionCheckCommand(opts *options, f *forms) *cobra.Command {
 				return errors.Errorf("%q is not a state; it must be one of %s", args[0],
 					strings.Join(slices.Sorted(maps.Keys(checks())), ", "))
 			}
-			return opts.listRegions(cmd, f, nil, func(ctx context.Context, pd *pdapi.Client) ([]api.Region, error) {
+			return opts.listRegions(cmd, f, new(scope), nil, func(ctx context.Context, pd *pdapi.Client) ([]api.Region, error) {
 				return pd.CheckRegions(ctx, state)
 			})
 		},
@@ -266,7 +266,7 @@ func regionsOf(opts *options, f *forms, what string,
 		if err != nil {
 			return err
 		}
-		return opts.listRegions(cmd, f, nil, func(ctx context.Context, pd *pdapi.Client) ([]api.Region, error) {
+		return opts.listRegions(cmd, f, new(scope), nil, func(ctx context.Context, pd *pdapi.Client) ([]api.Region, error) {
 			regions, err := get(pd, ctx, id)
 			return regions, unknown(err, what, id)
 		})

@@ -41,7 +41,10 @@ func splitCommand(opts *options, f *forms) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				out := borderForm{f.out, space}
+				out, err := in.narrow(ctx, opts, borderForm{KeyForm: f.out, keySpace: space})
+				if err != nil {
+					return err
+				}
 				if keys, err = in.keys(ctx, opts, keys...); err != nil {
 					return err
 				}

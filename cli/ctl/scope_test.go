@@ -82,6 +82,7 @@ func regionsInAKeyspace(t *testing.T) {
 	require.Equal(t, []string{raw}, starts("region scan --keyspace shop --txn=false"))
 	require.Equal(t, []string{txn, txn + "m"}, starts("region scan --keyspace shop"))
 	require.Equal(t, []string{txn}, starts("region scan a b --keyspace shop --txn"))
+	require.Regexp(t, `\(edge of the keyspace\) +│ m +│`, ctl(t, "region", "scan", "--keyspace", "shop"), "as --at reads it")
 	require.Equal(t, []string{txn + "m"}, starts("region scan n --keyspace shop --txn"))
 	require.ElementsMatch(t, []string{txn, txn + "m"}, starts("region top --keyspace shop --txn"))
 	require.Equal(t, []string{raw}, starts("region top --by version --limit 1 --keyspace shop --txn=false"))

@@ -144,7 +144,7 @@ func (o *options) printContention(out io.Writer, c shownContention) error {
 		return err
 	}
 	_, err = fmt.Fprintf(out, "The counts cover the last %s. Keep the transactions on these keys short, add to a counter\n"+
-		"without reading it, or spread a value over several keys.\n", span)
+		"without reading it, or spread a value over several keys. For a scanned range, scan less, or scan a snapshot.\n", span)
 	if err == nil && c.withheld {
 		_, err = fmt.Fprintln(out, "Keys appear as ??, and tags are omitted, unless your certificate has the right admin.")
 	}

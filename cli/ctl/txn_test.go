@@ -199,7 +199,7 @@ func TestBoundariesThatAreNoKeys(t *testing.T) {
 		registration.TxnData: {"'order/17'", storedAs + "'order'"},
 		"":                   {"'order/17'", "'order'"},
 	} {
-		f := borderForm{form.Auto, keySpace{data}}
+		f := borderForm{KeyForm: form.Auto, keySpace: keySpace{data}}
 		require.Equal(t, want, [2]string{f.show(whole, "'"), f.show(part, "'")}, data)
 	}
 }
