@@ -52,11 +52,12 @@ func lookUp(b *browser.Browser, key, answer string) {
 // record lets the three running stores report, and records a sample as the scheduler does, 20 and 10 seconds
 // ago and now. Store 1 has this activity.
 func (f *fake) record(a registration.Activity) *fake {
-	for step := range time.Duration(3) {
-		f.overview.Wall = wall.Add((step - 2) * 10 * time.Second)
+	for step := range 3 {
+		uptime := time.Duration(step) * 10 * time.Second
+		f.overview.Wall = wall.Add(uptime - 20*time.Second)
 		idle := registration.Activity{Traffic: new(registration.Traffic)}
 		for i, own := range []registration.Activity{a, idle, idle} {
-			own.Uptime, own.CPU, own.Disk = step*10*time.Second, step*own.CPU, a.Disk
+			own.Uptime, own.CPU, own.Disk = uptime, time.Duration(step)*own.CPU, a.Disk
 			f.history.Add(history.Report{At: f.overview.Wall, Store: uint64(i + 1), Activity: &own})
 		}
 		new(dashboard.Recorder).Record(f)
