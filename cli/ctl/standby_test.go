@@ -306,7 +306,7 @@ func TestAPromotionLosesNothingSilently(t *testing.T) {
 	require.ErrorIs(t, openDB(t, s.standby).Ack(t.Context(), batch), shoal.ErrFenced)
 }
 
-// The log of the standby's generation ends without a fault, and only the damaged next one has the last commit.
+// The log of the standby's generation ends without a fault. Only the damaged next one has the last commit.
 func TestAPromotionNoticesDamageInANewerGeneration(t *testing.T) {
 	s := newSites(t, "kv put --txn a 1")
 	_, stop := inBackground(t, "restore", s.place, "--follow")
