@@ -3,6 +3,7 @@
 package ctl
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -51,9 +52,16 @@ func TestPrintedKeysCanBePasted(t *testing.T) {
 			note(key, `the value of key ['"](.*)['"] is no decimal`, fmt.Sprint(err))
 		}
 		if written = append(written, digits); seed%10 == 0 {
+			holder := func() (r shownRegion) {
+				if out, err := runWith("", hex("region", "--at", digits, "-o", "json")...); err == nil {
+					require.NoError(t, json.Unmarshal([]byte(out), &r))
+				}
+				return r
+			}
 			var r shownRegion
-			require.NoError(t, json.Unmarshal([]byte(ctl(t, hex("region", "--at", digits, "-o", "json")...)), &r))
+			eventually(t, "the scheduler knows the key's region", func() bool { r = holder(); return r.ID != 0 })
 			ctl(t, hex("region", "split", fmt.Sprint(r.ID), digits, "--timeout", "1m")...)
+			eventually(t, "the scheduler knows the split", func() bool { return bytes.Equal(holder().UserStart, key) })
 			note(key, `start +│ '([^']*)'`, ctl(t, hex("region", "--at", digits)...))
 		}
 	}
