@@ -71,6 +71,7 @@ func TestThePastIsReadAndReverted(t *testing.T) {
 
 	// The deletion of a range takes the old versions with it.
 	saved := fmt.Sprint(backUp(t, dir).Timestamp)
+	eventually(t, "the cached health has the backup", func() bool { return strings.Contains(ctl(t, "health"), dir) })
 	require.NoError(t, rangetask.NewDeleteRangeTask(client.KVStore, []byte("o/3"), []byte("o/4"), 1).Execute(t.Context()))
 	require.Contains(t, fail(t, "because of the deletion of a range", revertArgs("--prefix", "o/", "--to", saved)...).text, dir)
 	require.Contains(t, fail(t, "the past reaches back to", "kv", "get", "o/1", "--at", "1h").text, dir)
