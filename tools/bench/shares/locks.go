@@ -65,7 +65,7 @@ func (s *sources) heldIn(stack []trace.StackFrame) (held []string) {
 		callers = slices.Insert(callers, 0, in)
 		// In f(x.Lock()), the lock is held once the line has called f.
 		locked := i+1 < len(stack) && !strings.HasSuffix(strings.ToLower(stack[i+1].Func), "lock")
-		for _, call := range in.callsBefore(path.Base(f.File), int(f.Line), locked) {
+		for _, call := range in.callsBefore(f, locked) {
 			lock := in.lockOf(call, callers)
 			held = slices.DeleteFunc(held, func(other string) bool { return other == lock })
 			if strings.EqualFold(call.Sel.Name, "lock") {
@@ -113,9 +113,12 @@ func lockCall(n ast.Node) *ast.SelectorExpr {
 	return nil
 }
 
-// callsBefore returns the calls of locks that precede a line, in its block or an enclosing one. With
+// callsBefore returns the calls of locks that precede a frame's line, in its block or an enclosing one. With
 // inclusive, it also returns those of the line itself.
-func (s *source) callsBefore(file string, line int, inclusive bool) (calls []*ast.SelectorExpr) {
+func (s *source) callsBefore(f trace.StackFrame, inclusive bool) (calls []*ast.SelectorExpr) {
+	file, line := path.Base(f.File), int(f.Line)
+	// A literal may share its line with the enclosing function, and only the frame's name distinguishes them.
+	seeksLiteral := strings.Contains(f.Func, ".func")
 	if s.files[file] == nil {
 		return nil
 	}
@@ -133,9 +136,10 @@ func (s *source) callsBefore(file string, line int, inclusive bool) (calls []*as
 				return false
 			}
 		case *ast.FuncLit:
-			if lineOf(n.Pos()) == line || lineOf(n.End()) <= line {
+			if passed || !seeksLiteral && (lineOf(n.Pos()) == line || lineOf(n.End()) == line) {
 				return false // the enclosing function is at this line
 			}
+			seeksLiteral = false
 			calls = nil // the enclosing function has a frame of its own, unless it has returned
 		}
 		if call := lockCall(n); call != nil && (passed || inclusive) {
