@@ -1,11 +1,13 @@
 #!/usr/bin/env bash
 # Runs a measurement of the manual: make measure NAME=loads FLAGS="--turns 5". Measure on an idle machine.
 #
-#   benchmarks     all figures of docs/reference/benchmarks.md and of the README, which it rewrites; 55 minutes;
+#   benchmarks     the single loads of docs/reference/benchmarks.md, whose tables it rewrites; 55 minutes;
 #                  FLAGS=--help lists its flags
 #   postgresql     its transactions beside PostgreSQL, also with client-go's options; it rewrites nothing
 #   shop           an application's twelve loads beside PostgreSQL and MongoDB, or beside another build; 20 minutes;
 #                  FLAGS=--help explains it
+#   counts         the stores' work for one operation of each of these loads: requests, raft entries, syncs, searches,
+#                  writes, bytes in tables, allocations and CPU time; three minutes
 #   cold           three of these loads beside PostgreSQL, on data of ten times the cache, with 1 ms added to each read
 #                  of the disk; seven minutes; FLAGS="python python-cached" compares it with cached data instead
 #   shares         how many cores a store can use: the shares of its busiest goroutine and lock; three minutes;
@@ -42,7 +44,7 @@ compare() { bin/shoal bench compare --turns 5 --rounds 1 --duration 10s --warmup
 
 case $name in
 benchmarks | postgresql | regions | guards | aged | network | growth | encryption | large | aging | scale | client | http | \
-	leases | capped | shop | cold | shares)
+	leases | capped | shop | counts | cold | shares)
 	make -s build
 	;;
 esac
@@ -53,7 +55,7 @@ postgresql)
 	;;
 regions) tools/bench/benchmarks.sh --only 'large-bank.*|txn-200|raw-500|raw-3000' --results bin/regions.jsonl "$@" ;;
 aged) tools/bench/benchmarks.sh --only 'aged-.*' --results bin/aged.jsonl "$@" ;;
-guards | network | scale | http | leases | shop | shares) "tools/bench/$name.sh" "$@" ;;
+guards | network | scale | http | leases | shop | counts | shares) "tools/bench/$name.sh" "$@" ;;
 cold)
 	[ $# -gt 0 ] || set -- shoal postgresql
 	CUSTOMERS=600000 CACHE=8 DELAY=1ms LOADS='^(get/64|get-20/16|transfer/64)$' tools/bench/shop.sh "$@"

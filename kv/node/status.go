@@ -135,7 +135,12 @@ var (
 	engineStall = prometheus.NewDesc("tikv_engine_write_stall",
 		"Number of times that an engine stopped writes until flushes and compactions had caught up.",
 		[]string{"db", "type"}, nil)
-	engineFlow = prometheus.NewDesc("tikv_engine_flow_bytes", "Bytes written to an engine's log.",
+	engineFlow = prometheus.NewDesc("tikv_engine_flow_bytes", "Bytes written to an engine's log, and by its flushes.",
+		[]string{"db", "type"}, nil)
+	engineRewrites = prometheus.NewDesc("tikv_engine_compaction_flow_bytes",
+		"Bytes that an engine's compactions have written.", []string{"db", "type"}, nil)
+	engineOperations = prometheus.NewDesc("shoal_engine_operations_total",
+		"Searches for a key in an engine, and keys that were put or deleted there, by type.",
 		[]string{"db", "type"}, nil)
 	engineEvent = prometheus.NewDesc("tikv_engine_event_total",
 		"Flushes and compactions of an engine, and its shortages of file descriptors, by type.",
@@ -176,7 +181,8 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		engineSize, engineCache, engineSyncs, engineStall, engineFlow, engineEvent, level0, regionCount, storeSize,
 		storeUsage, channelFull, unknownKind, noLeader, pending, cores, memoryQuota, memoryUsed, tooBusy,
-		stuck, newestSize, newestScans, encryptionOn, encryptionBytes, workerBusy, fileReads,
+		stuck, newestSize, newestScans, encryptionOn, encryptionBytes, workerBusy, fileReads, engineRewrites,
+		engineOperations,
 	} {
 		ch <- d
 	}
@@ -205,6 +211,10 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		gauge(engineSyncs, m.LogSyncs, name)
 		gauge(engineStall, m.WriteStalls, name, "write_stall_count")
 		count(engineFlow, m.LogBytes, name, "wal_file_bytes")
+		count(engineFlow, m.FlushedBytes, name, "flush_write_bytes")
+		count(engineRewrites, m.CompactedBytes, name, "bytes_written")
+		count(engineOperations, m.Searches, name, "search")
+		count(engineOperations, m.Writes, name, "write")
 		count(engineEvent, m.Flushes, name, "flush")
 		count(engineEvent, m.Compactions, name, "compaction")
 		count(engineEvent, m.Shortages, name, "shortage")

@@ -135,6 +135,17 @@ divide_accounts() {
 	retry has_even_stores "$1" || fail "$(ctl "$1" explain balance)"
 }
 
+# divide_shop CLUSTER cuts each of the eight tables of tools/bench/shop into eight regions, and waits until the regions
+# have spread over three stores.
+divide_shop() {
+	await_stores "$1" 3
+	ctl "$1" kv put --txn a 1 >/dev/null
+	retry has_even_stores "$1"
+	ctl "$1" --timeout 1m region split "$(api "$1" regions | jq '.regions[0].id')" \
+		{addresses,customers,documents,events,items,lines,orders,users}/{0..7} >/dev/null
+	retry has_even_stores "$1" || fail "$(ctl "$1" explain balance)"
+}
+
 client() { echo "http://127.0.0.1:$((2400 + offset + $1))"; }
 
 start_etcd() {

@@ -33,12 +33,7 @@ GOWORK=off go -C "$here/shares" build -o "$work/shares" .
 echo "starting and filling the cluster" >&2
 echo 'server.enable-pprof = true' >"$work/store.toml"
 GOMAXPROCS=${CORES:-16} start_shoal shop --kv.config "$work/store.toml"
-await_stores shop 3
-ctl shop kv put --txn a 1 >/dev/null
-retry has_even_stores shop
-ctl shop --timeout 1m region split "$(api shop regions | jq '.regions[0].id')" \
-	{addresses,customers,documents,events,items,lines,orders,users}/{0..7} >/dev/null
-retry has_even_stores shop || fail "$(ctl shop explain balance)"
+divide_shop shop
 "$shop" shoal "${pd[shop]}" fill
 
 for load; do

@@ -35,16 +35,11 @@ build_shop() {
 	GOWORK=off go -C "$here/shop" build -mod=mod -modfile "$work/go.mod" -o "$2" .
 }
 
-# start_shop NAME CLIENT [FLAG...] starts a playground, and cuts each of the eight tables into eight regions.
+# start_shop NAME CLIENT [FLAG...] starts a playground for the shop.
 start_shop() {
 	echo "${CACHE:+storage.block-cache.capacity = '${CACHE}MiB'}" >"$work/$1.toml"
 	start_shoal "$1" --kv.config "$work/$1.toml" "${@:3}"
-	await_stores "$1" 3
-	ctl "$1" kv put --txn a 1 >/dev/null
-	retry has_even_stores "$1"
-	ctl "$1" --timeout 1m region split "$(api "$1" regions | jq '.regions[0].id')" \
-		{addresses,customers,documents,events,items,lines,orders,users}/{0..7} >/dev/null
-	retry has_even_stores "$1" || fail "$(ctl "$1" explain balance)"
+	divide_shop "$1"
 	command[$1]="$2 shoal ${pd[$1]}"
 }
 

@@ -85,6 +85,7 @@ func (b *batch) Commit(sync bool) error {
 		}
 		return nil
 	}
+	b.db.writes.Add(uint64(b.b.Count()))
 	end := b.db.announce(b.describe)
 	if err := b.b.Commit(b.db.writeOptions(sync)); err != nil {
 		b.db.fault.fail(err)

@@ -54,6 +54,8 @@ type DB struct {
 	closed  atomic.Bool
 	stalls  atomic.Uint64
 	ingests atomic.Uint64
+	// searches and writes are those of Metrics.
+	searches, writes atomic.Uint64
 	// rangeDeletes counts the range tombstones since the last flush that their number has caused.
 	rangeDeletes atomic.Int64
 	// manifest is the number of the current manifest, or 0 while that is one from before Open.

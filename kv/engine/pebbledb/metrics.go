@@ -16,6 +16,12 @@ type Metrics struct {
 	// Flushes and Compactions count the finished ones, Compacting those in progress. CompactionDebt is the
 	// number of bytes that wait for compaction.
 	Flushes, Compactions, Compacting, CompactionDebt uint64
+	// FlushedBytes and CompactedBytes are the sizes of the files that these have written. Their sum, divided
+	// by LogBytes, is the write amplification.
+	FlushedBytes, CompactedBytes uint64
+	// Searches counts the gets and seeks of closed snapshots. Writes counts the puts and deletes of committed
+	// batches.
+	Searches, Writes uint64
 	// CacheHits and CacheMisses count lookups of table blocks. CacheBytes is the present size of the cache.
 	CacheHits, CacheMisses, CacheBytes uint64
 	// FileReads counts the reads that Options.FileReads has observed, and FileReadTime is their total duration.
@@ -42,6 +48,7 @@ func (d *DB) Metrics() Metrics {
 	m.Flushes, m.Compactions = uint64(p.Flush.Count), uint64(p.Compact.Count)
 	m.Compacting = uint64(p.Compact.NumInProgress)
 	m.CompactionDebt = p.Compact.EstimatedDebt
+	m.Searches, m.Writes = d.searches.Load(), d.writes.Load()
 	m.CacheHits, m.CacheMisses = uint64(p.BlockCache.Hits), uint64(p.BlockCache.Misses)
 	m.CacheBytes = uint64(p.BlockCache.Size)
 	m.FileReads, m.FileReadTime = uint64(d.disk.readTotals.count.Load()), time.Duration(d.disk.readTotals.time.Load())
@@ -53,6 +60,8 @@ func (d *DB) Metrics() Metrics {
 	for _, level := range p.Levels {
 		m.TableBytes += uint64(level.TablesSize)
 		m.Tables += uint64(level.TablesCount)
+		m.FlushedBytes += level.TableBytesFlushed + level.BlobBytesFlushed
+		m.CompactedBytes += level.TableBytesCompacted + level.BlobBytesCompacted
 	}
 	m.TableBytes += p.BlobFiles.LiveSize
 	m.Level0Tables = uint64(p.Levels[0].TablesCount)

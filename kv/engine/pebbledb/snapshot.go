@@ -23,6 +23,8 @@ type snapshot struct {
 	// spare is the iterator without filters that was closed last with engine.IterOptions.Reuse, or nil. Its
 	// tables are still open.
 	spare atomic.Pointer[pebble.Iterator]
+	// searches is added to the engine's counter by Close, because all cores share that counter.
+	searches atomic.Uint64
 }
 
 // Get allocates only its result: it builds the key with the column family's byte in a pooled buffer.
@@ -32,6 +34,7 @@ func (s *snapshot) Get(cf engine.CF, key []byte) ([]byte, error) { return s.GetI
 func (s *snapshot) GetInto(room []byte, cf engine.CF, key []byte) ([]byte, error) {
 	buf := s.db.getBuf()
 	*buf = appendKey((*buf)[:0], cf, key)
+	s.searches.Add(1)
 	value, closer, err := s.snap.Get(*buf)
 	healed := s.db.damage.healed.check(s.healed, *buf, nil)
 	s.db.putBuf(buf)
@@ -114,6 +117,9 @@ func (s *snapshot) takeSpare(reuse bool) *pebble.Iterator {
 }
 
 func (s *snapshot) Close() error {
+	if n := s.searches.Load(); n > 0 {
+		s.db.searches.Add(n)
+	}
 	var err error
 	if it := s.spare.Swap(nil); it != nil {
 		err = it.Close()
@@ -176,6 +182,7 @@ func (i *iterator) keepError() {
 // SeekGE and SeekLT need no case for an empty key: Pebble moves a key outside of the bounds to the bound.
 func (i *iterator) SeekGE(key []byte) bool {
 	i.keepError()
+	i.snap.searches.Add(1)
 	i.seek = appendKey(i.seek[:0], i.cf, key)
 	if i.keyByKey {
 		return i.it.SeekPrefixGE(i.seek) && i.moved(pebble.IterValid)
@@ -208,6 +215,7 @@ func (i *iterator) leftPrefix() []byte {
 
 func (i *iterator) SeekLT(key []byte) bool {
 	i.keepError()
+	i.snap.searches.Add(1)
 	i.seek = appendEnd(i.seek[:0], i.cf, key)
 	return i.moved(i.it.SeekLTWithLimit(i.seek, i.limit))
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // shoalShop has a prefix for each table. The rest of a key begins with a hexadecimal digit from 0 to 7, by
-// which shop.sh cuts each table into eight regions.
+// which clusters.sh cuts each table into eight regions.
 type shoalShop struct{ db *shoal.DB }
 
 func openShoal(ctx context.Context, address string) (shop, error) {
