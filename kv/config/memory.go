@@ -25,9 +25,9 @@ const (
 	minCache = MiB
 	// assumedMemory is divided if there is no limit.
 	assumedMemory = 4 * GiB
-	// maxMemTable is the size of the data engine's memtables in a store with enough memory. Larger ones cost
-	// more CPU for each write, because less of them fits into the processor's caches.
-	maxMemTable = 16 * MiB
+	// maxMemTable is the size of the data engine's memtables in a store with enough memory. Larger ones
+	// save few further compactions, and a start after a crash must replay them.
+	maxMemTable = 32 * MiB
 	// MaxMemTables is the number of memtables that an engine may fill while it flushes; then writes wait.
 	MaxMemTables = 8
 )

@@ -22,11 +22,11 @@ func TestMemoryIsDivided(t *testing.T) {
 	for _, tc := range []struct{ text, want string }{
 		{
 			``, // no limit is known
-			"cache 1365 memtables 8 16 entries 192 proposals 128 log 64 transport 64 stream 64 response 256 high water 3549",
+			"cache 1365 memtables 16 32 entries 192 proposals 128 log 64 transport 64 stream 64 response 256 high water 3549",
 		},
 		{
 			`memory-usage-limit = "48GB"`,
-			"cache 16384 memtables 8 16 entries 192 proposals 128 log 64 transport 64 stream 64 response 256 high water 42598",
+			"cache 16384 memtables 16 32 entries 192 proposals 128 log 64 transport 64 stream 64 response 256 high water 42598",
 		},
 		{
 			`memory-usage-limit = "512MB"`,

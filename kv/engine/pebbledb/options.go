@@ -56,8 +56,8 @@ type Options struct {
 	BlockCacheBytes int64
 	// NewestCacheBytes limits the cache of newest changes, which serves the scans of transactions. 0 means none.
 	NewestCacheBytes int
-	// MemTableBytes is the size at which a memtable is flushed. The default is 16 MiB; larger ones cost more CPU
-	// for each write. A new engine starts with smaller ones.
+	// MemTableBytes is the size at which a memtable is flushed. The default is 16 MiB. Larger ones save
+	// compactions, and lengthen the start after a crash. A new engine starts with smaller ones.
 	MemTableBytes int
 	// MaxMemTables is the number of memtables that may be filled while one is flushed; then writes wait. The
 	// default is 8.
@@ -149,11 +149,11 @@ const diskFormat = pebble.FormatValueSeparation
 // For other data this number is two. A read may have to search each of these tables.
 const shortLivedTables = 8
 
-// baseLevelBytes is the size of the base level, into which level 0 is compacted. It is about the size of the
-// input from level 0, because each such compaction rewrites the whole base level. Each pair in this level may
-// also have an old version in the last level, so pebble's 64 MiB would double the disk use of a small store
-// under overwrites.
-const baseLevelBytes = 16 << 20
+// baseLevelBytes returns the size of the base level, into which level 0 is compacted. Each such compaction
+// rewrites the whole base level, so that level must not be much larger than the two memtables of its input.
+// But the smaller it is, the more often the levels below rewrite each pair. It also bounds the space of
+// overwritten pairs in a small store, because each of its pairs may have an old version in the last level.
+func (o Options) baseLevelBytes() int64 { return int64(max(2*o.MemTableBytes, 16<<20)) }
 
 // fastest is pebble's profile of this name, but with Snappy for the blocks of blob files. MinLZ decodes a
 // block that ends with a long repetition, such as padding, twenty times slower. In a table, other data
@@ -206,7 +206,7 @@ func (o Options) pebble(d *DB) *pebble.Options {
 		// A flush writes one blob file, not eight: blob files are never joined, and each takes a file descriptor.
 		// The tables of the other levels have pebble's sizes.
 		po.TargetFileSizes[0], po.TargetFileSizes[1] = 16<<20, 4<<20
-		po.LBaseMaxBytes = baseLevelBytes
+		po.LBaseMaxBytes = o.baseLevelBytes()
 	}
 	compression := &fastest
 	if o.Compression == NoCompression {
