@@ -68,7 +68,7 @@ type part struct {
 // keep the keys and values, but not the list.
 func (c *Client) Walk(ctx context.Context, s Snapshot, q Scan, visit func([]Row) (more bool, err error)) error {
 	w := &walk{Client: c, snapshot: s, q: q, rest: c.fullRange(q.Range), wanted: cmp.Or(q.Limit, math.MaxInt)}
-	w.lockSteps.First = firstTxnStep
+	w.lockSteps.First = firstScanned
 	if w.rest.Empty() {
 		return nil
 	}

@@ -167,7 +167,7 @@ func (t *Txn) Peek(ctx context.Context, rows []Row) error {
 
 // read reads rows from the snapshot, in steps that limit the size of an answer.
 func (t *Txn) read(ctx context.Context, rows []Row) error {
-	for steps := (Steps{First: firstTxnStep}); len(rows) > 0; {
+	for steps := (Steps{First: firstKeys}); len(rows) > 0; {
 		if _, err := t.Timestamp(ctx); err != nil {
 			return err
 		}
@@ -185,8 +185,9 @@ func (t *Txn) read(ctx context.Context, rows []Row) error {
 	return t.err
 }
 
-// firstTxnStep lets most reads of a program end with one request.
-const firstTxnStep = 16
+// The first steps let most reads of a program end with one round trip. That of a scan is shorter, because its
+// loop may stop early, whereas the caller of Fill keeps all rows.
+const firstKeys, firstScanned = 64, 16
 
 // Depend makes the commit fail if a key changes after the transaction's snapshot.
 func (t *Txn) Depend(key []byte) {

@@ -40,9 +40,9 @@ func (t *Txn) Scan(ctx context.Context, q Scan, yield func(Row) bool) error {
 		s.own = t.writes.Clone()
 		s.advance()
 	}
-	q.Steps.First = firstTxnStep
+	q.Steps.First = firstScanned
 	if s.next != nil && q.Limit > 0 { // the own writes may delete any number of rows
-		q.Steps.First, q.Limit = min(q.Limit, firstTxnStep), 0
+		q.Steps.First, q.Limit = min(q.Limit, firstScanned), 0
 	}
 	err := t.c.Walk(ctx, t.snapshot, q, func(rows []Row) (bool, error) {
 		for _, row := range rows {

@@ -17,7 +17,7 @@ func TestAReadOfManyKeysShrinksItsSteps(t *testing.T) {
 	c, e := newScripted(nil)
 	e.answer = func(req Request) Response {
 		keys, resp := req.(*kvrpcpb.BatchGetRequest).Keys, new(kvrpcpb.BatchGetResponse)
-		if len(keys) > firstTxnStep {
+		if len(keys) > firstKeys {
 			e.code, resp.Error = errcode.TooLarge, &kvrpcpb.KeyError{Abort: "too large"}
 		}
 		for _, key := range keys {
@@ -25,9 +25,9 @@ func TestAReadOfManyKeysShrinksItsSteps(t *testing.T) {
 		}
 		return resp
 	}
-	rows := make([]Row, 100)
+	rows := make([]Row, 3*firstKeys)
 	for i := range rows {
-		rows[i].Key = fmt.Appendf(nil, "a%02d", i)
+		rows[i].Key = fmt.Appendf(nil, "a%03d", i)
 	}
 	require.NoError(t, c.Begin().Fill(t.Context(), rows))
 	for _, row := range rows {
