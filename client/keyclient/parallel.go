@@ -21,8 +21,8 @@ import (
 // T36: each prewrite may be the request that decides. After a lost one, the client must not roll the
 // transaction back, because another client may already have found all locks.
 
-// The primary lock of a parallel commit lists at most so many keys and bytes.
-const maxParallelKeys, maxParallelKeyBytes = 16, 4 << 10
+// The primary lock of a parallel commit lists at most so many keys and bytes, as with TiKV's client for Go.
+const maxParallelKeys, maxParallelKeyBytes = 256, 4 << 10
 
 // mayCommitInParallel reports whether the prewrites alone can decide a transaction. The caller calls it only
 // if the transaction is small, and has no reads to validate outside the primary key's region.

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -40,6 +41,8 @@ type stage struct {
 	alarm    *time.Timer
 	// quickest is the least latency among the queues of the last batch.
 	quickest time.Duration
+	// delay is nil unless a batch of only commit records must wait (commit_delay.go). mu guards its fields.
+	delay atomic.Pointer[commitDelay]
 }
 
 // tally counts the requests of a batch. unlocks are among requests. writers are the callers of its writes.
@@ -119,6 +122,11 @@ func (s *stage) start() {
 		s.startAt(s.until.Sub(now))
 		return
 	}
+	if d := s.delay.Load(); d != nil && s.next.onlyUnlocks() && now.Before(d.until) {
+		s.startAt(d.until.Sub(now))
+		return
+	}
+	s.delay.Store(nil)
 	s.last, s.next, s.awaited = s.next, tally{}, s.awaited[:0]
 	s.began, s.expected = now, 0
 	s.until = now.Add(min(time.Duration(s.last.requests)*waitPerRequest, s.longest))
