@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strings"
 	"sync"
 	"testing"
@@ -63,7 +64,7 @@ func splitRegion(t *testing.T, pd, key string) {
 	var last struct {
 		ID uint64 `json:"id"`
 	}
-	res, err := http.Get("http://" + pd + "/pd/api/v1/region/key/" + key)
+	res, err := http.Get("http://" + pd + "/pd/api/v1/region/key/" + url.PathEscape(key))
 	require.NoError(t, err)
 	require.NoError(t, json.NewDecoder(res.Body).Decode(&last))
 	require.NoError(t, res.Body.Close())
