@@ -17,6 +17,14 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
+const (
+	// reportsTimeout limits the wait for the stores' reports to a new leader of the schedulers. That leader counts
+	// a store as silent after 20 seconds, so only a further failover makes the wait last this long.
+	reportsTimeout = 30 * time.Second
+	// reportsEvery is the interval of the checks during that wait.
+	reportsEvery = 250 * time.Millisecond
+)
+
 func healthCommand(opts *options) *cobra.Command {
 	var security bool
 	cmd := &cobra.Command{
@@ -29,6 +37,10 @@ replicas, stores, schedulers or disk space are missing) or unavailable. The exit
 code is 1 if the cluster, or a part of it, is unavailable. Further lines have the
 age of the last backup.
 
+After a failover of the schedulers, the command waits until enough stores have
+reported, which can take 20 seconds. It waits for at most 30 seconds, or for
+--timeout if you give it. If the state is still unknown then, the exit code is 1.
+
 With --security it goes through the security checklist for production instead, and
 the exit code is 1 if an item fails.`,
 		Example: `  shoal ctl health
@@ -37,28 +49,70 @@ the exit code is 1 if an item fails.`,
   shoal ctl health > /dev/null && echo all requests can be served`,
 		Args: cobra.NoArgs, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return opts.asking(cmd, func(ctx context.Context, pd *pdapi.Client) error {
-				if security {
+			if security {
+				return opts.asking(cmd, func(ctx context.Context, pd *pdapi.Client) error {
 					return opts.securityChecklist(ctx, cmd.OutOrStdout(), pd)
-				}
-				h, err := pd.ClusterHealth(ctx)
-				if err != nil {
-					if h = opts.unled(err); h.Headline == "" {
-						return err
-					}
-				}
-				if err := opts.showHealth(cmd.OutOrStdout(), h); err != nil {
-					return err
-				}
-				if h.Level == api.Unavailable {
-					return errors.New(h.Headline)
-				}
-				return nil
-			})
+				})
+			}
+			h, err := opts.awaitHealth(cmd)
+			if err != nil {
+				return err
+			}
+			if err := opts.showHealth(cmd.OutOrStdout(), h); err != nil {
+				return err
+			}
+			switch {
+			case h.Level == api.Unavailable:
+				return errors.New(h.Headline)
+			case h.Unconfirmed > 0:
+				return errors.Errorf("the availability of %d of %d regions is not known yet: %s", h.Unconfirmed, h.Regions,
+					h.Headline)
+			}
+			return nil
 		},
 	}
 	cmd.Flags().BoolVar(&security, "security", false, "check TLS, grants, encryption and the other safeguards")
 	return cmd
+}
+
+// awaitHealth repeats the check while the scheduler cannot know whether the cluster is available. An immediate
+// failure would alarm scripts after each restart of a leading scheduler, although all requests work.
+func (o *options) awaitHealth(cmd *cobra.Command) (api.Health, error) {
+	timeout := reportsTimeout
+	if cmd.Flags().Changed("timeout") {
+		timeout = o.timeout
+	}
+	ctx, stop := o.interruptible(cmd)
+	defer stop()
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for first := true; ; first = false {
+		h, err := o.health(cmd)
+		if err != nil || h.Unconfirmed == 0 || h.Level == api.Unavailable {
+			return h, err
+		}
+		if first && o.output != asJSON {
+			cmd.PrintErrln("waiting: " + h.Headline)
+		}
+		select {
+		case <-ctx.Done():
+			return h, nil
+		case <-time.After(reportsEvery):
+		}
+	}
+}
+
+// health checks once.
+func (o *options) health(cmd *cobra.Command) (h api.Health, err error) {
+	err = o.asking(cmd, func(ctx context.Context, pd *pdapi.Client) (err error) {
+		if h, err = pd.ClusterHealth(ctx); err != nil {
+			if h = o.unled(err); h.Headline == "" {
+				return err
+			}
+		}
+		return nil
+	})
+	return h, err
 }
 
 // unled returns the health of a cluster that no scheduler leads. The headline is empty if err has another

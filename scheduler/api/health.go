@@ -17,6 +17,9 @@ type Health struct {
 	Regions         int `json:"regions"`
 	Unavailable     int `json:"unavailable_regions"`
 	UnderReplicated int `json:"under_replicated_regions"`
+	// Unconfirmed is the number of regions whose availability is unknown, because they need stores that have yet
+	// to report to a new leader of the schedulers. While it is above 0, Level does not show that requests work.
+	Unconfirmed int `json:"unconfirmed_regions,omitzero"`
 	// Silent is the number of stores that do not report.
 	Stores   int       `json:"stores"`
 	Silent   int       `json:"silent_stores"`

@@ -237,6 +237,9 @@ func (e *examination) regions(v View, q *Requirements, single bool) {
 		unheard.add(q, r)
 		s.add(v, q, r)
 		e.noRoom = e.noRoom || q.lacksRoom(r)
+		if q.unconfirmed(r) {
+			e.Unconfirmed++
+		}
 	})
 	e.Unavailable, e.UnderReplicated = s.lost.n, s.short.n
 	e.unreachableStores(v, q, unheard)
@@ -274,6 +277,15 @@ func (e *examination) regions(v View, q *Requirements, single bool) {
 func (q *Requirements) lacksRoom(r *cluster.Region) bool {
 	_, voters := r.LostQuorum(func(id uint64) bool { return q.alive(id) && !q.store(id).Full() })
 	return voters > 0 && q.available(r)
+}
+
+// unconfirmed reports whether a region accepts writes only together with stores that have yet to report to this
+// term. Such stores count as alive, but may be dead or full.
+func (q *Requirements) unconfirmed(r *cluster.Region) bool {
+	_, voters := r.LostQuorum(func(id uint64) bool {
+		return q.alive(id) && !q.store(id).Heard.IsZero() && !q.store(id).Full()
+	})
+	return voters > 0 && q.available(r) && !q.lacksRoom(r)
 }
 
 // adviceForMissing also offers to remove the stores, once they are down and their replicas have been rebuilt.

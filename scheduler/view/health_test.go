@@ -94,6 +94,26 @@ func TestHealthOfLostStores(t *testing.T) {
 	look(api.Well, "10 regions available; 3 stores up", "")
 }
 
+// A new leader knows that a region is available once a majority of the region's stores has reported.
+func TestHealthCountsUnconfirmedRegions(t *testing.T) {
+	for dead, unconfirmed := range []int{0, 0, 10} {
+		c := threeStores()
+		for id := range dead {
+			c.Kill(uint64(id + 1))
+		}
+		c.Fall()
+		c.Run(cluster.DisconnectedAfter-5*time.Second, nil)
+		h := leader{c}.Health()
+		require.Equal(t, unconfirmed, h.Unconfirmed, "%d dead stores", dead)
+		require.NotEqual(t, api.Unavailable, h.Level, "a failover alone must fire no alert")
+
+		c.Run(10*time.Second, nil)
+		h = leader{c}.Health()
+		require.Zero(t, h.Unconfirmed)
+		require.Equal(t, unconfirmed, h.Unavailable)
+	}
+}
+
 func TestHealthOffersToRemoveAStoreAfterItsRepair(t *testing.T) {
 	c := schedsim.New(schedsim.Config{Schedule: schedule.DefaultConfig()}, 5)
 	c.Split(10, 90<<20, func(int) []uint64 { return []uint64{1, 2, 3} })
