@@ -114,8 +114,7 @@ func (l *lightLoad) awaitRecovery(t *testing.T, c *process.Cluster) {
 }
 
 const (
-	loadKeys = 110_000
-	// The load begins a get and a transaction in each interval, whether or not the earlier ones have ended.
+	loadKeys     = 110_000
 	loadInterval = 10 * time.Millisecond
 	// The load of a trial begins before the fault, and continues after it.
 	beforeFault, afterFault = 3 * time.Second, 3 * time.Second
@@ -125,6 +124,8 @@ const (
 type lightLoad struct {
 	db      *shoal.DB
 	regions int
+	// The load begins a get and a transaction in each interval, whether or not the earlier ones have ended.
+	interval time.Duration
 
 	mu        sync.Mutex
 	longest   time.Duration
@@ -150,7 +151,7 @@ func newLightLoad(t *testing.T, c *process.Cluster, regions int) *lightLoad {
 		require.Eventually(t, func() bool { return len(c.Regions()) == want }, requestTimeout, 10*poll)
 	}
 	c.WaitSettled()
-	l := &lightLoad{db: db, regions: regions}
+	l := &lightLoad{db: db, regions: regions, interval: loadInterval}
 	l.checkSum(t) // the client learns all routes
 	return l
 }
@@ -184,7 +185,7 @@ func (l *lightLoad) measure(t *testing.T, c *process.Cluster, f fault, trials in
 }
 
 func (l *lightLoad) beginCalls(calls *sync.WaitGroup, d time.Duration) {
-	ticker := time.NewTicker(loadInterval)
+	ticker := time.NewTicker(l.interval)
 	defer ticker.Stop()
 	for began := time.Now(); time.Since(began) < d; <-ticker.C {
 		calls.Go(func() { l.call(l.get) })

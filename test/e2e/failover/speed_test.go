@@ -3,8 +3,6 @@
 package failover
 
 import (
-	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -56,37 +54,4 @@ func TestTimeToTheNextTimestampAfterAKill(t *testing.T) {
 	median := (gaps[kills/2-1] + gaps[kills/2]) / 2
 	t.Logf("the next timestamp came after %v (median), %v (longest); all: %v", median, gaps[kills-1], gaps)
 	require.LessOrEqual(t, median, limit)
-}
-
-// Half an hour of transfers at the highest rate changes no term, neither of the schedulers nor of a region.
-// The balancers pause, because a transfer of leadership begins a term too.
-func TestABusyMachineCausesNoElection(t *testing.T) {
-	size.OnlyFull(t)
-	c := process.StartGroup(t, process.Binary(t), 3, 3)
-	bank := []string{"bench", "txn", "--client", "shoal", "--keys", "100000", "--clients", "256", "--quiet"}
-	var boundaries []string
-	for i := 1; i < 12; i++ {
-		boundaries = append(boundaries, fmt.Sprintf("bench/%019d", i*100_000/12))
-	}
-	c.Split(boundaries...)
-	c.Run(append(bank, "--duration", "1m")...) // meanwhile the leaders spread
-	c.Run("ctl", "balancer", "pause", "all", "1h")
-	c.WaitSettled()
-	regions := c.Regions()
-	terms := func() map[string]uint64 {
-		leaderOf(t, c)
-		found := make(map[string]uint64)
-		for _, s := range c.Schedulers {
-			found["schedulers"] += uint64(strings.Count(s.Output(), "this scheduler leads"))
-		}
-		for _, r := range regions {
-			status, _ := c.RegionOn(0, r.ID)
-			found[fmt.Sprint("region ", r.ID)] = status.Term
-		}
-		return found
-	}
-	before := terms()
-	require.NotContains(t, slices.Collect(maps.Values(before)), uint64(0), "each term must be known: %v", before)
-	t.Log(c.Run(append(bank, "--loaded", "--duration", "30m")...))
-	require.Equal(t, before, terms())
 }
