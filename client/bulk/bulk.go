@@ -141,8 +141,8 @@ type Result struct {
 const barrierFor = 5 * time.Minute
 
 // Load writes the rows of a source, and returns when all of them are visible. Each part becomes visible
-// atomically, but the whole load does not. Concurrent loads must not overlap. Each load needs up to 256 MiB
-// of memory.
+// atomically, but the whole load does not. Concurrent loads must not overlap. Each load keeps about 100 MiB
+// of rows in memory.
 //
 // During the load, gc does not pass Options.CommitTS. Otherwise it could remove the record of a deletion that
 // is newer than a row with the same key, and the row would become visible again. A caller that loads rows
@@ -210,13 +210,13 @@ func (l *load) read(ctx context.Context, rows Source) error {
 			prefixed = append(append(prefixed[:0], l.prefix...), row.Key...)
 			row.Key = prefixed
 		}
-		if p.size >= l.partSize && !p.endsWith(row.Key) {
+		if p.size >= l.partSize && !bytes.Equal(p.last, row.Key) {
 			if err := l.start(ctx, p, row.Key); err != nil {
 				return err
 			}
 			p = new(part)
 		}
-		if len(p.rows) == 0 {
+		if p.rows == 0 {
 			l.reading = bytes.Clone(row.Key)
 		}
 		if row.CommitTS == 0 {
@@ -225,14 +225,14 @@ func (l *load) read(ctx context.Context, rows Source) error {
 		if row.TTL > 0 { // the stores count from the loader's timestamp
 			row.TTL += uint64(time.Since(l.opened) / time.Second)
 		}
-		p.add(row)
+		p.add(&row, l.timeOf(&row))
 	}
 }
 
 // start writes a part in the background, once fewer than partsAtOnce others are being written. next is the
 // first key of the following part, for which it creates a region.
 func (l *load) start(ctx context.Context, p *part, next []byte) error {
-	if len(p.rows) == 0 {
+	if p.rows == 0 {
 		return nil
 	}
 	select {
@@ -243,13 +243,11 @@ func (l *load) start(ctx context.Context, p *part, next []byte) error {
 	if next != nil {
 		l.split(ctx, next)
 	}
-	end := l.started + int64(len(p.rows))
-	l.started = end
+	before := l.started
+	l.started += int64(p.rows)
 	l.parts.Go(func() {
 		defer func() { <-l.free }()
-		if left, err := l.write(ctx, p.rows); err != nil {
-			l.failed(left[0].Key, end-int64(len(left)), err)
-		}
+		l.write(ctx, p.messages, before)
 	})
 	return nil
 }
@@ -264,21 +262,26 @@ func (l *load) failed(next []byte, before int64, err error) {
 	l.stop(err)
 }
 
-// visible counts rows that are visible.
-func (l *load) visible(rows []Row) {
+// visible counts rows that are visible, and returns their number.
+func (l *load) visible(messages []message) (rows int64) {
 	size := int64(0)
-	for i := range rows {
-		size += int64(len(l.user(rows[i].Key)) + len(rows[i].Value))
+	for _, m := range messages {
+		for rest := m.pairs; len(rest) > 0; rows++ {
+			var key, value []byte
+			key, value, rest = cutPair(rest)
+			size += int64(len(l.user(key)) + len(value))
+		}
 	}
 	l.mu.Lock()
-	l.result.Rows += int64(len(rows))
+	l.result.Rows += rows
 	l.result.Bytes += size
 	l.mu.Unlock()
 	if l.opts.Progress != nil {
 		l.progress.Lock()
 		defer l.progress.Unlock()
-		l.opts.Progress(len(rows), size)
+		l.opts.Progress(int(rows), size)
 	}
+	return rows
 }
 
 // boundary returns a key as stores keep it.

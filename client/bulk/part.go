@@ -1,7 +1,7 @@
 package bulk
 
 import (
-	"bytes"
+	"sort"
 
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -10,40 +10,76 @@ import (
 )
 
 // part is a number of consecutive rows in memory. It is smaller than a region, so that regions stay within
-// their size limit.
+// their size limit. It keeps the rows as they are sent: a slice of Row would double the memory of short rows,
+// and their encoding would be garbage of the same size again.
 type part struct {
-	rows []Row
-	size int
-	// block has room for the next keys and values.
+	messages []message
+	// rows counts the rows, size is their memory, and last is the key of the last one.
+	rows, size int
+	last       []byte
+	// block has room for the next pairs.
 	block []byte
 }
 
+// message has consecutive rows with the same TTL or commit timestamp, as the field pairs of a batch.
+type message struct {
+	time  uint64
+	pairs []byte
+}
+
 const (
-	partBytes  = 64 << 20
+	partBytes  = 32 << 20
 	blockBytes = 1 << 20
-	rowCost    = 80 // memory for a row besides its bytes
+	// messageBytes is the size at which a message ends, and messageCost its memory besides its pairs.
+	messageBytes, messageCost = 256 << 10, 64
 )
 
-func (p *part) endsWith(key []byte) bool {
-	return len(p.rows) > 0 && bytes.Equal(p.rows[len(p.rows)-1].Key, key)
-}
-
 // add copies a row.
-func (p *part) add(row Row) {
-	n := len(row.Key) + len(row.Value)
-	if n > cap(p.block)-len(p.block) {
-		p.block = make([]byte, 0, max(n, blockBytes))
+func (p *part) add(row *Row, time uint64) {
+	n, last := 1+protowire.SizeBytes(pairSize(row)), len(p.messages)-1
+	if free := cap(p.block) - len(p.block); n > free {
+		p.block, p.size = make([]byte, 0, max(n, blockBytes)), p.size+free
 	}
-	at := len(p.block)
-	p.block = append(append(p.block, row.Key...), row.Value...)
-	middle := at + len(row.Key)
-	row.Key, row.Value = p.block[at:middle:middle], p.block[middle:len(p.block):len(p.block)]
-	p.rows = append(p.rows, row)
-	p.size += n + rowCost
+	if len(p.block) == 0 || p.messages[last].time != time || len(p.messages[last].pairs) >= messageBytes {
+		p.messages, last, p.size = append(p.messages, message{time: time}), last+1, p.size+messageCost
+	}
+	m := &p.messages[last]
+	begins := len(p.block) - len(m.pairs)
+	p.block = appendPair(p.block, row)
+	m.pairs = p.block[begins:]
+	p.rows, p.size, p.last = p.rows+1, p.size+n, append(p.last[:0], row.Key...)
 }
 
-// messageBytes is the size at which a message of rows ends.
-const messageBytes = 256 << 10
+// cutPair returns the first row of some pairs, and the remaining pairs.
+func cutPair(pairs []byte) (key, value, rest []byte) {
+	pair, n := protowire.ConsumeBytes(pairs[1:])
+	key, k := protowire.ConsumeBytes(pair[1:])
+	if field, _, _ := protowire.ConsumeTag(pair[1+k:]); field == pairValue {
+		value, _ = protowire.ConsumeBytes(pair[2+k:])
+	}
+	return key, value, pairs[1+n:]
+}
+
+func (m message) firstKey() []byte {
+	key, _, _ := cutPair(m.pairs)
+	return key
+}
+
+// divide returns the rows before the first key that is beyond some limit, and the others. The very first key
+// is not beyond it.
+func divide(all []message, beyond func(key []byte) bool) (before, others []message) {
+	n := sort.Search(len(all)-1, func(i int) bool { return beyond(all[i+1].firstKey()) })
+	m := all[n]
+	for at := m.pairs; len(at) > 0; {
+		key, _, rest := cutPair(at)
+		if beyond(key) {
+			head := message{m.time, m.pairs[:len(m.pairs)-len(at)]}
+			return append(all[:n:n], head), append([]message{{m.time, at}}, all[n+1:]...)
+		}
+		at = rest
+	}
+	return all[:n+1], all[n+1:]
+}
 
 // encoded is a RawWriteRequest or a WriteRequest with rows. All peers of a region get the same one.
 type encoded struct{ head, pairs []byte }
@@ -66,29 +102,18 @@ const (
 	pairOp       = 3
 )
 
-// message encodes the first rows, and returns the remaining ones. All rows of a message have the same TTL or
-// commit timestamp.
-func (l *Loader) message(rows []Row) (e encoded, rest []Row) {
-	time := l.timeOf(&rows[0])
-	n, size := 0, 0
-	for ; n < len(rows) && size < messageBytes && l.timeOf(&rows[n]) == time; n++ {
-		size += 1 + protowire.SizeBytes(pairSize(&rows[n]))
-	}
-	e.pairs = make([]byte, 0, size) // many messages may wait to be sent
-	for i := range rows[:n] {
-		e.pairs = appendPair(e.pairs, &rows[i])
-	}
+// request returns the request with the rows of a message.
+func (l *Loader) request(m message) encoded {
 	var fields []byte
-	if time != 0 {
-		fields = protowire.AppendVarint(protowire.AppendTag(fields, batchTime, protowire.VarintType), time)
+	if m.time != 0 {
+		fields = protowire.AppendVarint(protowire.AppendTag(fields, batchTime, protowire.VarintType), m.time)
 	}
-	if time != 0 && !l.opts.Txn {
+	if m.time != 0 && !l.opts.Txn {
 		fields = protowire.AppendVarint(protowire.AppendTag(fields, batchTS, protowire.VarintType), l.now)
 	}
-	e.head = protowire.AppendTag(nil, requestBatch, protowire.BytesType)
-	e.head = protowire.AppendVarint(e.head, uint64(len(fields)+len(e.pairs)))
-	e.head = append(e.head, fields...)
-	return e, rows[n:]
+	head := protowire.AppendTag(nil, requestBatch, protowire.BytesType)
+	head = protowire.AppendVarint(head, uint64(len(fields)+len(m.pairs)))
+	return encoded{append(head, fields...), m.pairs}
 }
 
 // timeOf returns a row's commit timestamp, or its TTL since the loader's timestamp.

@@ -1,6 +1,8 @@
 package bulk
 
 import (
+	"bytes"
+	"runtime"
 	"testing"
 
 	"github.com/pingcap/errors"
@@ -12,8 +14,7 @@ import (
 	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
-// A message has the rows that expire at the same time. It takes no more memory than its content: if every row
-// expires at another time, thousands of messages wait to be sent.
+// A message has the rows that expire at the same time.
 func TestMessage(t *testing.T) {
 	l := &Loader{now: 100_000 << timestamp.LogicalBits}
 	rows := []Row{
@@ -23,10 +24,12 @@ func TestMessage(t *testing.T) {
 		{Key: []byte("d"), Value: []byte("4"), Delete: true},
 	}
 	var got []*import_sstpb.RawWriteBatch
-	for len(rows) > 0 {
-		var msg encoded
-		msg, rows = l.message(rows)
-		require.Equal(t, len(msg.pairs), cap(msg.pairs))
+	var p part
+	for _, row := range rows {
+		p.add(&row, l.timeOf(&row))
+	}
+	for _, m := range p.messages {
+		msg := l.request(m)
 		var req import_sstpb.RawWriteRequest
 		require.NoError(t, req.Unmarshal(append(msg.head, msg.pairs...)))
 		got = append(got, req.GetBatch())
@@ -38,6 +41,40 @@ func TestMessage(t *testing.T) {
 		{Ttl: 6, Ts: l.now, Pairs: []*import_sstpb.Pair{{Key: []byte("c"), Value: []byte("3")}}},
 		{Pairs: []*import_sstpb.Pair{{Key: []byte("d"), Op: import_sstpb.Pair_Delete}}},
 	}, got)
+}
+
+// A region may end at any row: within a message, or between two.
+func TestDivide(t *testing.T) {
+	const rows = 40
+	key := func(i int) []byte { return []byte{byte(i)} }
+	var p part
+	for i := range rows {
+		p.add(&Row{Key: key(i), Value: make([]byte, i*i*100), Delete: i%7 == 0}, uint64(i/15))
+	}
+	l := load{Loader: new(Loader)}
+	for end := 1; end <= rows; end++ {
+		before, others := divide(p.messages, func(k []byte) bool { return bytes.Compare(k, key(end)) >= 0 })
+		require.EqualValues(t, end, l.visible(before))
+		require.EqualValues(t, rows-end, l.visible(others))
+		if end < rows {
+			require.Equal(t, []any{key(end), uint64(end / 15)}, []any{others[0].firstKey(), others[0].time})
+		}
+	}
+}
+
+// To fill a part and to send it allocates little more than the part's size, however short its rows are.
+func TestAPartMakesNoGarbage(t *testing.T) {
+	var before, after runtime.MemStats
+	l, p, row := new(Loader), new(part), Row{Key: []byte("key"), Value: []byte("short")}
+	runtime.ReadMemStats(&before)
+	for p.size < partBytes {
+		p.add(&row, 0)
+	}
+	for _, m := range p.messages {
+		l.request(m)
+	}
+	runtime.ReadMemStats(&after)
+	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(partBytes*5/4))
 }
 
 // The error of a load that has timed out contains the last refusal of a store, even if no store answers any

@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	stderrors "errors"
 	"io"
-	"sort"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -22,22 +21,25 @@ import (
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
-// write writes rows region by region, until each region has them. After an error it returns the rows that may
-// not be visible.
-func (l *load) write(ctx context.Context, rows []Row) ([]Row, error) {
+// write writes the rows of a part region by region, until each region has them or the load fails. before is
+// the number of rows before the part.
+func (l *load) write(ctx context.Context, rows []message, before int64) {
 	for len(rows) > 0 {
-		n := 0
-		err := l.cluster.OnRegion(ctx, l.boundary(rows[0].Key), func(at client.Region) error {
-			n = l.inside(at.Meta, rows)
-			return l.fill(ctx, at, rows[:n])
-		}, l.giveUp(rows[0].Key))
+		var inside, others []message
+		first := rows[0].firstKey()
+		err := l.cluster.OnRegion(ctx, l.boundary(first), func(at client.Region) error {
+			end := at.Meta.EndKey
+			inside, others = divide(rows, func(key []byte) bool {
+				return len(end) > 0 && bytes.Compare(l.boundary(key), end) >= 0
+			})
+			return l.fill(ctx, at, inside)
+		}, l.giveUp(first))
 		if err != nil {
-			return rows, err
+			l.failed(first, before, err)
+			return
 		}
-		l.visible(rows[:n])
-		rows = rows[n:]
+		rows, before = others, before+l.visible(inside)
 	}
-	return nil, nil
 }
 
 // giveUp returns the function that judges the failures of the rows from a key on.
@@ -102,16 +104,8 @@ func passes(err error) bool {
 	return true // a store or a scheduler that does not answer
 }
 
-// inside returns the number of leading rows that lie in the region.
-func (l *load) inside(r *metapb.Region, rows []Row) int {
-	if len(r.EndKey) == 0 {
-		return len(rows)
-	}
-	return sort.Search(len(rows), func(i int) bool { return bytes.Compare(l.boundary(rows[i].Key), r.EndKey) >= 0 })
-}
-
 // fill writes rows to all peers of their region, and makes them visible.
-func (l *load) fill(ctx context.Context, at client.Region, rows []Row) error {
+func (l *load) fill(ctx context.Context, at client.Region, rows []message) error {
 	ctx, cancel := context.WithTimeout(ctx, l.opts.RetryTimeout)
 	defer cancel()
 	id := make([]byte, 16)
@@ -144,7 +138,7 @@ func (l *Loader) context(at client.Region, to *metapb.Peer) *kvrpcpb.Context {
 
 // send sends the rows to all peers at the same time, and returns the descriptions of their tables, which are
 // equal.
-func (l *load) send(ctx context.Context, at client.Region, id []byte, rows []Row) (
+func (l *load) send(ctx context.Context, at client.Region, id []byte, rows []message) (
 	tables []*import_sstpb.SSTMeta, err error,
 ) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -157,9 +151,8 @@ func (l *load) send(ctx context.Context, at client.Region, id []byte, rows []Row
 		}
 		streams = append(streams, s)
 	}
-	for rest := rows; len(rest) > 0; {
-		var msg encoded
-		msg, rest = l.message(rest)
+	for _, m := range rows {
+		msg := l.request(m)
 		for _, s := range streams {
 			if err := s.send(msg); err != nil {
 				return nil, err
