@@ -322,7 +322,22 @@ func TestAPromotionNoticesDamageInANewerGeneration(t *testing.T) {
 
 	fail(t, "is only one generation", "promote", first)
 	fail(t, "has had commits up to", "promote")
-	fail(t, "a promotion has begun", "restore", s.place, "--follow")
 	ctl(t, "promote", "--without-bucket")
 	require.Equal(t, map[string]string{"a": "1"}, scanned(t))
+}
+
+// An outdated copy of the bucket looks right until the promotion has taken the fence from the follower.
+func TestTheFollowerContinuesAfterAFailedPromotion(t *testing.T) {
+	s := newSites(t, "kv put --txn a 1")
+	outdated := t.TempDir()
+	require.NoError(t, os.CopyFS(filepath.Join(outdated, filepath.Base(s.generation)), os.DirFS(s.generation)))
+	inBackground(t, "restore", s.place, "--follow")
+	s.awaitStandby()
+
+	fail(t, "the standby is not promoted", "promote", outdated)
+	s.atSource("kv put b 2")
+	s.awaitStandby()
+	require.Equal(t, api.Following, s.fence().State)
+	ctl(t, "promote")
+	s.requireEqual()
 }

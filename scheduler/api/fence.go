@@ -5,7 +5,8 @@ import "time"
 // FenceState is the state of a cluster's fence. It is empty if the cluster has never had one.
 type FenceState string
 
-// A standby is Following, Promoting and then Promoted. Any other cluster is Fenced and then Lifted.
+// A standby is Following, Promoting and then Promoted. After a promotion that has failed or died, a follower
+// makes it Following again. Any other cluster is Fenced and then Lifted.
 const (
 	Following FenceState = "following"
 	Promoting FenceState = "promoting"

@@ -115,12 +115,12 @@ func (t *Term) checkFenceChange(q *api.ChangeFence, at Now) error {
 		return errors.Errorf("a holder and a URL have at most %d bytes", maxBackupName)
 	case q.To == api.Following && (q.Source.Cluster == 0 || q.Source.Cluster == t.clusterID):
 		return errors.New("a standby must follow another cluster")
-	case q.To == api.Following && old.State == api.Following:
+	case q.To == api.Following && old.State.Standby():
 		if q.Source.Cluster != old.Source.Cluster {
 			return errors.Errorf("the standby follows cluster %d, not %d", old.Source.Cluster, q.Source.Cluster)
 		}
 		if !old.Vacant {
-			return errors.Errorf("the follower on %s is at work", old.Holder)
+			return errors.Errorf("the process %s is at work", old.Holder)
 		}
 		return nil
 	case q.To == api.Following && (old.State == "" || old.State == api.Lifted), q.To == api.Fenced && !old.State.Closed():

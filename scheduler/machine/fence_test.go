@@ -72,7 +72,15 @@ func TestLifeOfAStandby(t *testing.T) {
 	require.ErrorContains(t, r.progress(first, api.Progress{Sequence: 3}), "another process")
 
 	require.NoError(t, r.change(api.ChangeFence{To: api.Promoting}))
-	require.Error(t, r.change(follow))
+	dead := r.Fence().Epoch
+	require.NoError(t, r.progress(dead, api.Progress{}))
+	require.ErrorContains(t, r.change(follow), "is at work")
+	r.at.Now = r.at.Now.Add(2 * api.FenceVacantAfter)
+	require.NoError(t, r.change(follow), "after the death of a promotion")
+	require.EqualValues(t, 5, r.Fence().Progress.Applied)
+	require.Error(t, r.change(api.ChangeFence{To: api.Promoted, Epoch: dead}))
+
+	require.NoError(t, r.change(api.ChangeFence{To: api.Promoting}))
 	end := api.ChangeFence{To: api.Promoted, Epoch: r.Fence().Epoch}
 	require.Error(t, r.change(end), "the round is unfinished")
 	require.NoError(t, r.progress(end.Epoch, api.Progress{Sequence: 3, Applied: 5, Target: 5, ReadAt: readAt}))

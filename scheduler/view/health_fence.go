@@ -38,7 +38,8 @@ func (e *examination) fence(v View) {
 		e.find(api.Waits, time.Time{}, next, "promote the standby, or accept writes again with `shoal ctl fence --lift`",
 			"the cluster is fenced, and rejects writes")
 	case f.State == api.Promoting:
-		e.find(api.Waits, time.Time{}, next, "wait for the end of `shoal ctl promote`, or run it again if it was interrupted",
+		e.find(api.Waits, time.Time{}, next,
+			"wait for the end of `shoal ctl promote`; if it has failed, run it again, or start the follower to remain a standby",
 			"the promotion of the standby has not ended")
 	case silence > maxFollowerSilence:
 		e.find(api.Waits, now.Add(-silence), next, look, "the standby has no follower")

@@ -47,6 +47,9 @@ func (c *Cluster) holdFence(ctx context.Context, q api.ChangeFence, do func(cont
 	}
 	cancel(nil)
 	renewing.Wait()
+	if err == nil { // a follower must not take over before a promotion opens the fence
+		return nil
+	}
 	leaving, end := context.WithTimeout(context.WithoutCancel(ctx), reportTimeout)
 	defer end()
 	_ = c.pd.ReportFence(leaving, api.FenceReport{Epoch: f.Epoch, Leaves: true}) // else a successor waits longer

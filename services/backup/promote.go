@@ -54,7 +54,7 @@ type promoting struct {
 }
 
 // Promote ends a standby: it replays all that the place has, reverts an unfinished round, and lifts the
-// fence. After an error or an interruption, it may be called again.
+// fence. After an error or an interruption, a follower continues, and Promote may be called again.
 func Promote(ctx context.Context, c *Cluster, o PromoteOptions) (Promotion, error) {
 	f, err := c.pd.Fence(ctx)
 	p := &promoting{standby: standby{Cluster: c, Reports: o.Reports, record: f.Fence}, atLeast: o.AtLeast}

@@ -91,15 +91,15 @@ func FollowAsStandby(ctx context.Context, c *Cluster, place *storage.Place, o St
 			return err
 		case err != nil:
 			text = err.Error() + "; the follower tries again"
-		case f.State == api.Promoting:
-			text = errPromoting.Error()
-			pauses.Reset()
 		case f.State == api.Promoted:
 			// To exit would also kill a promotion that runs in the follower's container.
 			s.Warn("the standby is promoted, and this follower does nothing any more: stop it")
 			<-ctx.Done()
-		case f.State != api.Following && begun:
+		case !f.State.Standby() && begun:
 			return cmp.Or(failure, errors.New("the standby was given up"))
+		case f.State == api.Promoting && !f.Vacant:
+			text = "a promotion is at work: the follower continues only if it fails"
+			pauses.Reset()
 		case f.State == api.Following && !f.Vacant:
 			text = "the follower " + f.Holder + " is at work: this one waits"
 			pauses.Reset()
@@ -118,9 +118,6 @@ func FollowAsStandby(ctx context.Context, c *Cluster, place *storage.Place, o St
 	return nil
 }
 
-var errPromoting = errors.NewNoStackError("a promotion has begun, so the standby follows no more, and accepts no writes " +
-	"yet: finish it with `shoal ctl promote`")
-
 // check returns an error if the cluster cannot follow the place. It changes nothing in the cluster: a wrong
 // address must not fence a cluster that serves programs.
 func (s *standby) check(ctx context.Context, o *StandbyOptions) error {
@@ -128,14 +125,12 @@ func (s *standby) check(ctx context.Context, o *StandbyOptions) error {
 	switch s.record = f.Fence; {
 	case err != nil:
 		return err
-	case f.State == api.Promoting:
-		return errPromoting
 	case f.State == api.Promoted:
 		return errors.Errorf("the cluster was promoted, and no longer follows cluster %d: disable this service. "+
 			"A new standby needs an empty cluster", f.Source.Cluster)
 	case f.State == api.Fenced:
 		return errors.New("the cluster is fenced, and is no standby: a new standby needs an empty cluster")
-	case f.State == api.Following && o.FromCluster != 0 && o.FromCluster != f.Source.Cluster:
+	case f.State.Standby() && o.FromCluster != 0 && o.FromCluster != f.Source.Cluster:
 		return errors.Errorf("the standby follows cluster %d, not %d", f.Source.Cluster, o.FromCluster)
 	}
 	if err := s.chooseSource(ctx, cmp.Or(f.Source.Cluster, o.FromCluster)); err != nil {
