@@ -216,7 +216,7 @@ func (w *Watcher) request(to *storeStream, r client.Region, named bool) error {
 		w.mu.Unlock()
 		return nil
 	}
-	if f.MayRepeat() {
+	if f.MayRepeat() && (w.options.Until == 0 || w.options.Sorted) {
 		w.mu.Unlock()
 		w.fail(&LimitError{w.options.Memory})
 		return nil
@@ -355,8 +355,8 @@ func (w *Watcher) add(f *registration, row *cdcpb.Event_Row) {
 	}
 	key, ok := bytes.CutPrefix(row.Key, w.space.prefix)
 	hidden := !w.raw && (w.options.hides(key) || w.own.omits(key))
-	if !ok || hidden || w.sorter.Drops(row.CommitTs) || !bytes.HasPrefix(key, w.options.Prefix) ||
-		!f.IsNew(stored, row.CommitTs) {
+	later := w.sorter.Drops(row.CommitTs) || w.options.Until != 0 && row.CommitTs > w.options.Until
+	if !ok || hidden || later || !bytes.HasPrefix(key, w.options.Prefix) || !f.IsNew(stored, row.CommitTs) {
 		return
 	}
 	c := Change{

@@ -42,9 +42,10 @@ func newRig(t *testing.T, o Options) *rig {
 	r.Watcher = &Watcher{
 		options: o, ranges: watchprogress.New(nil, nil, 10), first: 10, unsure: !o.Txn, pd: new(pdgrpc.Client),
 		stores: map[uint64]*storeStream{1: r.to}, ctx: context.Background(), named: map[uint64]*metapb.Peer{},
-		sorter: newSorter(),
+		sorter: watchsort.Sorter{Memory: o.Memory, Backlog: o.Held},
 	}
 	r.room, r.ranges.Limit = sync.NewCond(&r.mu), o.Memory
+	r.ranges.Await(o.Until)
 	r.feed()
 	return r
 }
@@ -160,6 +161,21 @@ func TestUnresolvedChangesHaveALimit(t *testing.T) {
 		_, _, err := r.take()
 		require.Equal(t, &LimitError{1000}, err)
 	}
+}
+
+// A watcher with Until does not wait for the stores' next tick, and outlasts a new feed beyond its memory.
+func TestUntil(t *testing.T) {
+	r := newRig(t, Options{Txn: true, Until: 30, Memory: 1000})
+	r.next()
+	r.rows(initialized)
+	r.demand()
+	require.Equal(t, []uint64{30}, r.demands)
+	for i := range byte(100) {
+		r.rows(committed(string([]byte{i}), 30), committed("later", 31+uint64(i)))
+	}
+	r.end(&cdcpb.Error{NotLeader: new(errorpb.NotLeader)})
+	r.feed()
+	require.Len(t, r.next().Changes, 100)
 }
 
 func TestWatcherThatDoesNotAdvanceIsStuck(t *testing.T) {

@@ -52,6 +52,10 @@ type Options struct {
 	Txn bool
 	// From selects the changes above this timestamp. 0 means now. Raw keys have only present values.
 	From uint64
+	// Until, unless 0, is for a program that examines the changes up to this past timestamp, and closes the
+	// watcher when Resolved has reached it. The stores resolve it at once, and the watcher omits later changes.
+	// Without Sorted, it may return a change again where another watcher gets a *LimitError.
+	Until uint64
 	// Old adds the value before each change of a transaction. Raw keys have no old values.
 	Old bool
 	// Reserved adds the keys of transactions that begin with \xff\xffshoal/, in which the cluster stores leases,
@@ -291,6 +295,7 @@ func (w *Watcher) begin(ctx context.Context) (err error) {
 	}
 	w.ranges = watchprogress.New(start, end, o.From)
 	w.ranges.Limit, w.first, w.unsure = o.Memory, o.From, !w.from && !o.Txn
+	w.ranges.Await(o.Until)
 	return w.hold(ctx, o.From, true) // before the first feed, or gc might pass it
 }
 

@@ -15,6 +15,9 @@ func (r *Ranges) changed(ts uint64) {
 	r.newest, r.repeat = max(r.newest, ts), r.repeat || ts <= r.demanded
 }
 
+// Await demands a timestamp although no change may have it.
+func (r *Ranges) Await(ts uint64) { r.newest = max(r.newest, ts) }
+
 // DemandAgain makes the last demand due again. It is for a feed that has begun after it was sent.
 func (r *Ranges) DemandAgain() { r.repeat = true }
 
