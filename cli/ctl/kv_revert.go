@@ -17,6 +17,7 @@ import (
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/services/backup"
 	"github.com/shoal-kv/shoal/services/revert"
 )
 
@@ -115,6 +116,9 @@ func (r *reverts) run(cmd *cobra.Command) error {
 		source, err := r.source(ctx, cmd, c.txn, &request)
 		if err != nil {
 			return err
+		}
+		if state, ok := source.(*backup.State); ok {
+			defer state.Close()
 		}
 		job, err := revert.Begin(ctx, c.reached, c.txn, request, source)
 		if err != nil {

@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"bytes"
 	"context"
 
 	"github.com/shoal-kv/shoal/internal/keyrange"
@@ -47,4 +48,14 @@ func BoundKey(row Row) []byte {
 		return b.key
 	}
 	return nil
+}
+
+// ExpiryOf returns the end that the value of a binding gives to a key with a value. It is zero if the binding
+// is for another key or value.
+func ExpiryOf(binding, key, value []byte) Expiry {
+	var b bindingValue
+	if bound, ok := decode(binding, &b); !ok || !bytes.Equal(bound, key) || !bytes.Equal(Digest(value), b.Value[:]) {
+		return Expiry{}
+	}
+	return Expiry{b.Lease, b.Deadline}
 }

@@ -8,9 +8,8 @@ import (
 	"github.com/google/btree"
 	"github.com/pingcap/errors"
 
-	"github.com/shoal-kv/shoal/client/keyclient"
-	"github.com/shoal-kv/shoal/client/lease"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/spill"
 )
 
 // A revert needs the rows of a moment in the order of their keys. The full backup has that order, but the log
@@ -25,16 +24,18 @@ const windowBytes, changeCost = 48 << 20, 128
 type State struct {
 	// moving only reads. It has no cluster and no target.
 	moving
-	windowBytes int
-	hasBindings bool
+	windowBytes, sortBytes int
+	// byKey has the bindings of the keys above asked, which is nil until they are sorted (state_expiries.go).
+	byKey spill.Sorter
+	asked []byte
 }
 
 // OpenState returns the state that a restore of a chain would give to a keyspace, or to the keys outside of
 // keyspaces. Of the options it uses Changes, Until and Generations. Expiries knows only the selected prefix.
-// The caller has checked the log for gaps.
+// The caller has checked the log for gaps. After a call of Expiries, it must close the state.
 func OpenState(ctx context.Context, chain []*Manifest, of Selection, o RestoreOptions) (*State, error) {
 	o.Keyspace = of.Keyspace
-	s := &State{windowBytes: windowBytes}
+	s := &State{windowBytes: windowBytes, sortBytes: sortBytes}
 	s.restoring, s.Prefix = restoring{RestoreOptions: o, chain: chain}, of.Prefix
 	switch err := s.chooseSource(ctx); {
 	case err != nil:
@@ -55,23 +56,6 @@ func OpenState(ctx context.Context, chain []*Manifest, of Selection, o RestoreOp
 
 // Timestamp implements revert.Source.
 func (s *State) Timestamp() uint64 { return max(s.Until, s.chain[len(s.chain)-1].Timestamp) }
-
-// Expiries implements revert.Source. Its first call reads the bindings of all keys with the prefix.
-func (s *State) Expiries(ctx context.Context, rows []keyclient.Row) (_ map[string]lease.Expiry, err error) {
-	if len(rows) > 0 && !s.hasBindings {
-		if s.bindings, err = s.readBindings(ctx); err != nil {
-			return nil, err
-		}
-		s.hasBindings = true
-	}
-	ends := make(map[string]lease.Expiry)
-	for _, row := range rows {
-		if id, deadline := s.bindings.Expiry(row.Key, row.Value); id != 0 || deadline != 0 {
-			ends[string(row.Key)] = lease.Expiry{Lease: id, Deadline: deadline}
-		}
-	}
-	return ends, nil
-}
 
 // Rows implements revert.Source. It may notice that a file is damaged only after it has visited the file's
 // rows.
@@ -128,18 +112,26 @@ func (s *State) readWindow(ctx context.Context, keys keyrange.Range) (*window, e
 	const degree = 16
 	w := &window{Range: keys, free: s.windowBytes}
 	w.changes = btree.NewG(degree, func(a, b *Row) bool { return bytes.Compare(a.Key, b.Key) < 0 })
-	err := s.readFilesOf(ctx, s.chain[1:], keys, func(row Row) error {
+	add := func(row Row) error {
 		w.add(row)
 		return nil
-	})
-	if err != nil || s.Changes == nil {
-		return w, err
 	}
-	return w, s.Changes.bySpace(ctx, s.Until, func(keyspace string, row Row) error {
-		if keyspace == s.source {
-			w.add(row)
-		}
+	if err := s.readFilesOf(ctx, s.chain[1:], keys, add); err != nil {
+		return nil, err
+	}
+	return w, s.eachChange(ctx, add)
+}
+
+// eachChange calls take for the changes of the keyspace in the log, if there is one.
+func (s *State) eachChange(ctx context.Context, take func(Row) error) error {
+	if s.Changes == nil {
 		return nil
+	}
+	return s.Changes.bySpace(ctx, s.Until, func(keyspace string, row Row) error {
+		if keyspace != s.source {
+			return nil
+		}
+		return take(row)
 	})
 }
 

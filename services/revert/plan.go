@@ -3,20 +3,16 @@ package revert
 import (
 	"bufio"
 	"context"
-	"crypto/aes"
-	"crypto/cipher"
-	"crypto/rand"
 	"encoding/gob"
-	"io"
-	"os"
 
 	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/internal/spill"
 )
 
 // An administrator sees all differences before the first write, and a damaged backup must be noticed by then.
 // To compare again for the writes would double the time, and the differences may not fit into memory. So a
-// temporary file keeps them. It has no name, and only this process knows its key, so neither a crash nor the
-// disk reveals a value.
+// temporary file keeps them.
 
 // sampleSize is the length of Plan.Sample.
 const sampleSize = 10
@@ -29,8 +25,7 @@ type Plan struct {
 	// Sample has the first differences, without their values.
 	Sample []Difference
 
-	file    *os.File
-	block   cipher.Block
+	file    *spill.File
 	batches int
 }
 
@@ -40,17 +35,17 @@ func (p *Plan) Keys() int { return p.Overwrites + p.Returns + p.Deletes }
 // Plan compares the source with the cluster's snapshot at a timestamp, and keeps the differences.
 func (r *Revert) Plan(ctx context.Context, at uint64) (_ *Plan, err error) {
 	p := new(Plan)
-	if err := p.create(); err != nil {
-		return nil, inTempDir(err)
+	if p.file, err = spill.Create(); err != nil {
+		return nil, err
 	}
-	buffered := bufio.NewWriter(cipher.StreamWriter{S: p.stream(), W: p.file})
+	buffered := bufio.NewWriter(p.file)
 	encoder := gob.NewEncoder(buffered)
 	p.Compared, err = r.Compare(ctx, at, func(batch []Difference) error {
 		p.count(batch)
-		return inTempDir(encoder.Encode(batch))
+		return encoder.Encode(batch)
 	})
 	if err == nil {
-		err = inTempDir(buffered.Flush())
+		err = buffered.Flush()
 	}
 	if err != nil {
 		p.Close()
@@ -58,25 +53,6 @@ func (r *Revert) Plan(ctx context.Context, at uint64) (_ *Plan, err error) {
 	}
 	return p, nil
 }
-
-func inTempDir(err error) error {
-	return errors.Annotatef(err, "the differences cannot be kept in %s (TMPDIR names another directory)", os.TempDir())
-}
-
-func (p *Plan) create() (err error) {
-	var key [32]byte
-	_, _ = rand.Read(key[:]) // it never fails
-	if p.block, err = aes.NewCipher(key[:]); err != nil {
-		return err
-	}
-	if p.file, err = os.CreateTemp("", "shoal-revert-"); err == nil {
-		_ = os.Remove(p.file.Name()) // on Windows, only Close can remove it
-	}
-	return err
-}
-
-// stream returns the key stream from its start. The key encrypts only this file, so it needs no random IV.
-func (p *Plan) stream() cipher.Stream { return cipher.NewCTR(p.block, make([]byte, aes.BlockSize)) }
 
 func (p *Plan) count(batch []Difference) {
 	p.batches++
@@ -98,14 +74,11 @@ func (p *Plan) count(batch []Difference) {
 
 // Each calls visit with the batches of differences, in the order of their keys.
 func (p *Plan) Each(visit func([]Difference) error) error {
-	if _, err := p.file.Seek(0, io.SeekStart); err != nil {
-		return inTempDir(err)
-	}
-	decoder := gob.NewDecoder(cipher.StreamReader{S: p.stream(), R: p.file})
+	decoder := gob.NewDecoder(p.file.Reader())
 	for range p.batches {
 		var batch []Difference
 		if err := decoder.Decode(&batch); err != nil {
-			return inTempDir(err)
+			return errors.Annotate(err, "the differences cannot be read from their temporary file")
 		}
 		if err := visit(batch); err != nil {
 			return err
@@ -115,6 +88,4 @@ func (p *Plan) Each(visit func([]Difference) error) error {
 }
 
 // Close deletes the differences.
-func (p *Plan) Close() {
-	_, _ = p.file.Close(), os.Remove(p.file.Name()) // nothing reads the file any more
-}
+func (p *Plan) Close() { p.file.Close() }

@@ -37,7 +37,8 @@ type Source interface {
 	// Rows calls visit for the rows of a range in the order of their keys, also for the reserved ones. A row is
 	// valid until visit returns.
 	Rows(ctx context.Context, keys keyrange.Range, visit func(key, value []byte) error) error
-	// Expiries returns the lease or the deadline of those of its rows that are not permanent, by key.
+	// Expiries returns the lease or the deadline of those of its rows that are not permanent, by key. The
+	// keys of one comparison ascend.
 	Expiries(ctx context.Context, rows []keyclient.Row) (map[string]lease.Expiry, error)
 }
 
