@@ -80,7 +80,7 @@ func (db *DB) consume(ctx context.Context, r keyrange.Range, after Timestamp, o 
 		if err == nil {
 			return failure
 		}
-		// After a LimitError the watcher has returned the oldest changes that fit into its memory.
+		// After a LimitError the watcher has returned the oldest changes that it had room for.
 		if !errors.As(err, new(*watch.LimitError)) || at.Timestamp == from {
 			return err
 		}

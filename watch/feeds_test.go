@@ -13,6 +13,7 @@ import (
 
 	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/internal/watchprogress"
+	"github.com/shoal-kv/shoal/internal/watchsort"
 	"github.com/shoal-kv/shoal/proto/errtext"
 	"github.com/shoal-kv/shoal/proto/gap"
 	pdgrpc "github.com/shoal-kv/shoal/scheduler/client"

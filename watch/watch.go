@@ -32,6 +32,7 @@ import (
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/internal/watchprogress"
+	"github.com/shoal-kv/shoal/internal/watchsort"
 	"github.com/shoal-kv/shoal/rpc"
 	pdgrpc "github.com/shoal-kv/shoal/scheduler/client"
 )
@@ -79,8 +80,9 @@ type Options struct {
 	// *TooOldError if it is further behind than gc's life-time.
 	NoBarrier bool
 	// Held is for the watch of a consumer, which package shoal and the HTTP gateway provide. From may then be as
-	// old as the keyspace's consumers keep the changes, and the watcher sets no barrier. With Sorted, it returns
-	// the oldest changes that fit into Memory before its *LimitError, so that the next watcher gets further.
+	// old as the keyspace's consumers keep the changes, and the watcher sets no barrier. With Sorted, it sorts
+	// changes beyond Memory in temporary files. If these have no room, it returns the oldest changes before its
+	// *LimitError, so that the next watcher gets further.
 	Held bool
 	// ManualAck is for a program that saves batches later than its next call of Next. The cluster then keeps
 	// old versions from the last timestamp of Watcher.Ack on. Without it, each call of Next acknowledges the
@@ -206,7 +208,7 @@ type Watcher struct {
 	changes []Change
 	resets  []Range
 	gaps    []Gap
-	sorter  watchprogress.Sorter[Change]
+	sorter  watchsort.Sorter
 	// first is the Resolved of the first batch, until that is returned. It waits while unsure is set: the
 	// cluster may hold raw keys, whose present values must precede any Resolved. empty is set if a store has
 	// reported that the cluster holds nothing yet.
@@ -255,7 +257,7 @@ func Open(ctx context.Context, schedulers []string, o Options) (*Watcher, error)
 	w := &Watcher{
 		options: o, barrier: "watch-" + o.ID, look: make(chan struct{}, 1), more: make(chan struct{}, 1),
 		cluster: cluster, named: make(map[uint64]*metapb.Peer), stores: make(map[uint64]*storeStream),
-		sorter: newSorter(),
+		sorter: watchsort.Sorter{Memory: o.Memory, Backlog: o.Held},
 	}
 	w.room, w.from = sync.NewCond(&w.mu), o.From > 0
 	if err := w.begin(ctx); err != nil {
@@ -370,6 +372,9 @@ func (w *Watcher) Close() error {
 	w.fail(errClosed)
 	w.cancel()
 	w.running.Wait()
+	w.mu.Lock()
+	w.sorter.Close()
+	w.mu.Unlock()
 	if w.held {
 		ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
 		defer cancel()

@@ -27,6 +27,8 @@ func (w *watcher) next(wait time.Duration) (changes []change, err error) {
 			w.narrow = w.narrow && f == w.past
 		case over:
 			return nil, nil
+		case w.at < v.floor && f == w.past: // a faster consumer has made the feed drop these changes
+			w.leavePast()
 		case w.at < v.floor:
 			over, err = w.catchUp(v.floor, timer)
 		// The error of a feed that began earlier may concern changes that this watcher does not need.
@@ -37,6 +39,9 @@ func (w *watcher) next(wait time.Duration) (changes []change, err error) {
 		case v.err != nil:
 			return nil, v.err
 		default:
+			if f == w.past {
+				f.want(w.at)
+			}
 			over, err = w.await(v.changed, timer)
 		}
 	}

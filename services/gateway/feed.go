@@ -2,6 +2,8 @@ package gateway
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"slices"
 	"sort"
 	"sync"
@@ -11,6 +13,7 @@ import (
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/watchprogress"
+	"github.com/shoal-kv/shoal/internal/watchsort"
 	"github.com/shoal-kv/shoal/watch"
 )
 
@@ -45,7 +48,7 @@ type change struct {
 func (c *change) size() int { return c.Memory() + len(c.old) + len(c.text) }
 
 func (c *change) describe() watchprogress.Item {
-	return watchprogress.Item{CommitTS: c.position, Key: c.Key, Size: c.Memory() + len(c.old)}
+	return watchprogress.Item{CommitTS: c.position, Size: c.Memory() + len(c.old)}
 }
 
 var changeFormat = rowFormat{encoding: form.Text, value: true, version: true}
@@ -113,11 +116,17 @@ type feed struct {
 	accounted int
 
 	// Only the feed's goroutine uses these. pending are the changes of transactions above resolved.
-	pending  watchprogress.Sorter[change]
+	// draining is set once a consumer's feed only serves the backlog in pending.
+	pending  watchsort.Sorter
 	logBytes int
+	draining bool
+	// more wakes that goroutine after wanted has changed.
+	more chan struct{}
 
 	mu  sync.Mutex
 	now view
+	// wanted is the greatest position after which a watcher has waited for changes.
+	wanted uint64
 	// waiters are the long polls for single keys.
 	waiters map[string][]chan struct{}
 }
@@ -125,8 +134,8 @@ type feed struct {
 func newFeed(name feedName, from, until uint64) *feed {
 	return &feed{
 		name: name, from: from, until: until, waiters: make(map[string][]chan struct{}),
-		pending: watchprogress.Sorter[change]{Describe: (*change).describe},
-		now:     view{floor: from, head: from, changed: make(chan struct{})},
+		pending: watchsort.Sorter{Memory: maxPending, Backlog: name.held}, more: make(chan struct{}, 1),
+		now: view{floor: from, head: from, changed: make(chan struct{})},
 	}
 }
 
@@ -184,7 +193,7 @@ func (f *feed) notify(changes []watch.Change, all bool) {
 }
 
 // add adds a batch, and keeps about keep bytes of earlier changes.
-func (f *feed) add(b *watch.Batch, keep int) error {
+func (f *feed) add(b *watch.Batch, keep int) (err error) {
 	f.name.restrict(b)
 	if len(b.Gaps) > 0 {
 		return errcode.Errorf(errcode.TooOld, "keys may have changed without an event, by %s: scan again", b.Gaps[0].Cause)
@@ -205,37 +214,63 @@ func (f *feed) add(b *watch.Batch, keep int) error {
 			ready[i].position = v.head
 		}
 	default:
-		ready, v.head = f.release(b)
+		ready, v.head, err = f.release(b)
 	}
-	if f.until == 0 {
+	if f.until == 0 || f.draining {
 		f.trim(&v, keep)
 	}
 	for i := range ready {
 		f.logBytes += ready[i].size()
 	}
 	v.log, v.resolved = append(v.log, ready...), b.Resolved
-	v.done = f.until != 0 && (v.head >= f.until || f.logBytes >= keptBytes || f.pending.Exhausted())
+	enough := v.head >= f.until || f.logBytes >= keptBytes || f.pending.Exhausted() || f.draining
+	v.done = f.until != 0 && enough && !f.pending.HasMore() && err == nil
 	f.publish(v, len(ready) > 0 || restarts && v.resolved > 0 || v.done)
 	f.notify(b.Changes, restarts && v.resolved > 0)
-	if f.pending.Bytes > maxPending {
+	if errors.Is(err, watchsort.ErrLimit) {
 		return errcode.Errorf(errcode.TooOld, "more than %d MiB of changes wait for the resolved timestamp, because the "+
 			"watch is far behind or a transaction is unfinished: scan again", maxPending>>20)
 	}
-	return nil
+	return err
 }
 
 // release adds the changes of transactions to pending, and returns those up to until in commit order.
 // watch.Options.Sorted would do the same, but hide the other changes from the long polls for single keys.
-func (f *feed) release(b *watch.Batch) (ready []change, until uint64) {
-	for i := range b.Changes {
-		if c := &b.Changes[i]; !f.pending.Drops(c.CommitTS) {
-			f.pending.Add(newChange(c, f.name))
+func (f *feed) release(b *watch.Batch) (ready []change, until uint64, err error) {
+	for _, c := range b.Changes {
+		f.pending.Add(watchsort.Change(c))
+	}
+	sorted, until, err := f.pending.Release(b.Resolved)
+	for i := range sorted {
+		ready = append(ready, newChange((*watch.Change)(&sorted[i]), f.name))
+	}
+	return ready, until, err
+}
+
+// want records that a watcher waits for the changes after a position.
+func (f *feed) want(after uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.wanted = max(f.wanted, after)
+	signal(f.more)
+}
+
+// drain moves the next part of a consumer's backlog to the log, once a watcher has read the whole log. If the
+// feed ended with a full log like other feeds of past changes, the next one would sort the backlog again.
+func (f *feed) drain(ctx context.Context, keep int) error {
+	for f.draining = true; ; {
+		f.mu.Lock()
+		v, wanted := f.now, f.wanted
+		f.mu.Unlock()
+		if wanted >= v.head {
+			return f.add(&watch.Batch{Resolved: v.resolved}, keep)
+		}
+		select {
+		case <-f.more:
+		case <-ctx.Done():
+			return ctx.Err()
 		}
 	}
-	if ready, until = f.pending.Release(b.Resolved); f.name.held {
-		f.pending.Shrink(maxPending)
-	}
-	return ready, until
 }
 
 // trim drops the oldest positions of a log that is too large. It must copy the remaining changes, because

@@ -88,7 +88,7 @@ func (c *call) joinFeed(prefix []byte) (*feed, error) {
 func (fs *feeds) catchUp(caller string, name feedName, from, until uint64) (*feed, error) {
 	return fs.use(caller, func(f *feed) bool {
 		v := f.view()
-		return f.name == name && f.until != 0 && f.from <= from && (from < v.head || !v.done && from < f.until)
+		return f.name == name && f.until != 0 && v.floor <= from && (from < v.head || !v.done && from < f.until)
 	}, func() *feed { return newFeed(name, from, until) })
 }
 
@@ -118,6 +118,7 @@ func (fs *feeds) account(f *feed) (keep int, err error) {
 func (f *feed) run(ctx context.Context, g *Gateway) {
 	opened := sync.OnceFunc(func() { close(f.opened) })
 	defer opened()
+	defer f.pending.Close()
 	err := f.fill(ctx, g, opened)
 	_, old := stderrors.AsType[*watch.TooOldError](err)
 	_, behind := stderrors.AsType[*watch.LimitError](err)
@@ -149,7 +150,8 @@ func (f *feed) fill(ctx context.Context, g *Gateway, opened func()) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = w.Close() }() // it always succeeds
+	stop := sync.OnceFunc(func() { _ = w.Close() }) // it always succeeds
+	defer stop()
 	if !f.name.raw {
 		first, err := w.Next(ctx)
 		if err != nil {
@@ -161,11 +163,14 @@ func (f *feed) fill(ctx context.Context, g *Gateway, opened func()) error {
 	}
 	opened()
 	for keep := math.MaxInt; !f.view().done; {
-		b, err := w.Next(ctx)
-		if err != nil {
-			return err
+		var b watch.Batch
+		if f.pending.HasMore() {
+			stop()
+			err = f.drain(ctx, keep)
+		} else if b, err = w.Next(ctx); err == nil {
+			err = f.add(&b, keep)
 		}
-		if err := f.add(&b, keep); err != nil {
+		if err != nil {
 			return err
 		}
 		if keep, err = g.feeds.account(f); err != nil {

@@ -5,6 +5,7 @@ package gateway
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -74,4 +75,34 @@ func testConsumers(t *testing.T, p pair) {
 	p.b.is(poll("nonsense", "1s"), 400, "invalid")
 	p.a.is(p.a.do("DELETE", "/consumers/mailer", ""), 204)
 	require.Contains(t, p.Run("ctl", "consumer", "list"), "0 consumers")
+}
+
+// Two consumers share the feed of a backlog above the gateway's memory. The slower one loses nothing when the
+// faster one makes that feed drop its first changes.
+func testBacklog(t *testing.T, p pair) {
+	const commits = 80
+	cursors, seen := map[string]string{}, map[string]int{}
+	for _, name := range []string{"fast", "slow"} {
+		cursors[name] = *p.a.is(p.a.do("POST", "/consumers/"+name, ""), 200).Cursor
+	}
+	key, value := func(i int) string { return fmt.Sprintf("backlog/%02d", commits-i) }, strings.Repeat("v", 1<<20)
+	for i := range commits {
+		p.a.put(key(i), value)
+	}
+	read := func(name string, until int) {
+		for seen[name] < until {
+			event := p.b.is(p.b.get("/watch?prefix=backlog/&wait=1m&cursor="+cursors[name]), 200)
+			for _, c := range event.Changes {
+				require.Equal(t, key(seen[name]), c.Key)
+				seen[name]++
+			}
+			cursors[name] = *event.Cursor
+		}
+	}
+	read("slow", 1)
+	read("fast", commits)
+	read("slow", commits)
+	for name := range cursors {
+		p.a.is(p.a.do("DELETE", "/consumers/"+name, ""), 204)
+	}
 }

@@ -43,6 +43,7 @@ func TestTransactions(t *testing.T) {
 		{"watch", testWatch},
 		{"whole-timestamps", testWholeTimestamps},
 		{"consumers", testConsumers},
+		{"backlog", testBacklog},
 		{"poll-race", testPollRace},
 		{"limits", testLimits},
 		{"header-limits", testHeaderLimits},
