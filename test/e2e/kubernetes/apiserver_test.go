@@ -74,7 +74,7 @@ func TestManifests(t *testing.T) {
 	require.NoError(t, exec.Command("kubectl", "-n", "shoal", "create", "serviceaccount", "default").Run())
 
 	templates := 0
-	for _, o := range render(t) {
+	for _, o := range render(t, dir) {
 		if o.Spec.Template == nil {
 			continue
 		}
@@ -85,5 +85,5 @@ func TestManifests(t *testing.T) {
 		require.Error(t, err, o.Metadata.Name)
 		require.Contains(t, out, `violates PodSecurity "restricted`)
 	}
-	require.Equal(t, 4, templates)
+	require.Equal(t, 5, templates)
 }

@@ -77,9 +77,10 @@ func newLab(t *testing.T) *lab {
 	if os.Geteuid() != 0 {
 		t.Skip("pods that are network namespaces need root")
 	}
+	dir, bucket := workplace(t), map[string]string{"URL": "/tmp/backups"}
 	l := &lab{
-		t: t, dir: workplace(t), bin: process.Binary(t), objects: render(t), bridge: newSandbox(t),
-		secrets: map[string]map[string]string{"shoal-backup": {"URL": "/tmp/backups"}}, hosts: map[string]string{},
+		t: t, dir: dir, bin: process.Binary(t), objects: render(t, dir), bridge: newSandbox(t),
+		secrets: map[string]map[string]string{"shoal-backup": bucket, "shoal-standby": bucket}, hosts: map[string]string{},
 	}
 	t.Cleanup(func() { close(l.bridge.calls) })
 	l.bridge.ip(t, "link add bridge up type bridge")

@@ -43,9 +43,9 @@ func need(t *testing.T, programs ...string) {
 	}
 }
 
-// render returns the objects that kustomize makes.
-func render(t *testing.T) (objects []object) {
-	out, err := exec.Command("kubectl", "kustomize", root+"/etc/kubernetes").Output()
+// render returns the objects that kustomize makes of a workplace.
+func render(t *testing.T, dir string) (objects []object) {
+	out, err := exec.Command("kubectl", "kustomize", dir+"/etc/kubernetes").Output()
 	require.NoError(t, err)
 	for text := range strings.SplitSeq(string(out), "\n---\n") {
 		var o object
@@ -70,10 +70,16 @@ func follow(t *testing.T, dir, section string) string {
 	return string(out)
 }
 
-// workplace returns a directory with the manifests and the manual's certificates.
+// workplace returns a directory with the manifests and the manual's certificates. It adds the standby to the
+// resources, as the manual does at a second site.
 func workplace(t *testing.T) string {
 	dir := t.TempDir()
 	require.NoError(t, os.CopyFS(filepath.Join(dir, "etc/kubernetes"), os.DirFS(root+"/etc/kubernetes")))
+	list := filepath.Join(dir, "etc/kubernetes/kustomization.yaml")
+	text, err := os.ReadFile(list)
+	require.NoError(t, err)
+	added := strings.Replace(string(text), "\nresources:\n", "\nresources:\n  - standby.yaml\n", 1)
+	require.NoError(t, os.WriteFile(list, []byte(added), 0o600))
 	follow(t, dir, "Certificates")
 	return dir
 }

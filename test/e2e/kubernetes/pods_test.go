@@ -19,11 +19,17 @@ import (
 type cluster struct {
 	*lab
 	schedulers, stores []*pod
-	gateway, backup    *pod
+	// service is the backup service, or the follower of a standby.
+	gateway, service *pod
+}
+
+func newCluster(t *testing.T) *cluster {
+	l := newLab(t)
+	return &cluster{l, l.replicas("shoal-scheduler"), l.replicas("shoal-store"), l.pod("shoal-http", 0), l.pod("shoal-backup", 0)}
 }
 
 func (c *cluster) all() []*pod {
-	return slices.Concat(c.schedulers, c.stores, []*pod{c.gateway, c.backup})
+	return slices.Concat(c.schedulers, c.stores, []*pod{c.gateway, c.service})
 }
 
 func (l *lab) replicas(owner string) (pods []*pod) {
@@ -104,8 +110,7 @@ func (c *cluster) requireData() {
 
 func TestPods(t *testing.T) {
 	need(t, "kubectl", "ip")
-	l := newLab(t)
-	c := &cluster{l, l.replicas("shoal-scheduler"), l.replicas("shoal-store"), l.pod("shoal-http", 0), l.pod("shoal-backup", 0)}
+	c := newCluster(t)
 	c.startInAnyOrder()
 	c.settle("a new cluster is ready")
 	c.must("access", "grant", "admin", "admin")
@@ -126,7 +131,7 @@ func TestPods(t *testing.T) {
 	c.loseAStore()
 	c.loseTheFirstScheduler()
 	c.await("there is a backup", c.all(), func() bool {
-		out, _ := c.backup.exec("/shoal", "ctl", "backup", c.backup.env["URL"], "--list")
+		out, _ := c.service.exec("/shoal", "ctl", "backup", c.service.env["URL"], "--list")
 		return strings.Contains(out, time.Now().UTC().Format("2006-01-"))
 	})
 }
