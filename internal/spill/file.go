@@ -62,7 +62,8 @@ const bufferBytes = 16 << 10
 
 // Reader returns a reader from the start of the file.
 func (f *File) Reader() *bufio.Reader {
-	return bufio.NewReaderSize(cipher.StreamReader{S: f.stream(), R: io.NewSectionReader(f.file, 0, math.MaxInt64)}, bufferBytes)
+	stored := io.NewSectionReader(f.file, 0, math.MaxInt64)
+	return bufio.NewReaderSize(cipher.StreamReader{S: f.stream(), R: stored}, bufferBytes)
 }
 
 // Close deletes the file.

@@ -6,9 +6,10 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
-	"errors"
 	"slices"
 	"time"
+
+	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/internal/spill"
 )
@@ -25,7 +26,7 @@ type Change struct {
 func (c *Change) Size() int { return len(c.Key) + len(c.Value) + len(c.Old) + 128 }
 
 // ErrLimit means that the changes need more than Sorter.Memory.
-var ErrLimit = errors.New("the changes that wait to be sorted exceed the memory")
+var ErrLimit = errors.NewNoStackError("the changes that wait to be sorted exceed the memory")
 
 // Sorter holds changes back until the resolved timestamp has reached them. The caller must close it.
 //
