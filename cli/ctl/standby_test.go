@@ -106,7 +106,11 @@ func (s *sites) interruptRound() {
 	ctx, interrupt := context.WithCancel(s.t.Context())
 	o := backup.StandbyOptions{URL: s.place, Reports: backup.Reports{
 		Step: func(string) {}, Warn: func(string) {}, Round: func(api.Progress) {},
-		Progress: func(uint64, uint64) { interrupt() },
+		Progress: func(rows, _ uint64) {
+			if rows > 0 {
+				interrupt()
+			}
+		},
 	}}
 	require.NoError(s.t, (&options{pd: s.standby, timeout: time.Minute}).withCluster(ctx, func(c *backup.Cluster) error {
 		return backup.FollowAsStandby(ctx, c, placeOf(s.t, s.place), o)
@@ -163,6 +167,47 @@ func TestStandbyHidesAnUnfinishedRound(t *testing.T) {
 	require.NotContains(t, ctl(t, "gc"), "shoal-restore")
 	require.Contains(t, ctl(t, "promote"), fmt.Sprint(done.Moment))
 	fail(t, "was promoted", "restore", s.place, "--follow")
+}
+
+// The revert of a round reads only the round's keys, in all keyspaces. It includes the rows of TTLs.
+func TestAPromotionRevertsOnlyTheRound(t *testing.T) {
+	s := newSites(t, "keyspace create shop", "keyspace create off", "kv put a old --txn --keyspace shop --ttl 3h",
+		"kv put a old --txn --keyspace off", "kv put --txn a old")
+	const untouched = 30
+	db := openDB(t, s.source)
+	for i := range untouched {
+		require.NoError(t, db.Put(t.Context(), fmt.Append(nil, "untouched/", i), []byte("old")))
+	}
+	want := scanned(t, "--txn", "--pd", s.source)
+	_, stop := inBackground(t, "restore", s.place, "--follow")
+	s.atSource("keyspace disable off")
+	s.awaitStandby()
+	stop()
+	s.atSource("keyspace enable off", "keyspace create new", "kv put a new --txn --keyspace new",
+		"kv put a new --txn --keyspace shop --ttl 9h", "kv del a --txn")
+	eventually(t, "the store knows that the keyspace is enabled", func() bool {
+		_, err := runWith("", "kv", "put", "a", "new", "--txn", "--keyspace", "off", "--pd", s.source)
+		return err == nil
+	})
+	s.interruptRound()
+
+	var rows uint64
+	o := backup.PromoteOptions{Reports: backup.Reports{Step: func(string) {}, Progress: func(n, _ uint64) { rows += n }}}
+	at := options{pd: s.standby, timeout: time.Minute}
+	require.NoError(t, at.withCluster(t.Context(), func(c *backup.Cluster) error {
+		_, err := backup.Promote(t.Context(), c, o)
+		return err
+	}))
+	require.Positive(t, rows)
+	require.Less(t, rows, uint64(untouched))
+	require.Equal(t, want, scanned(t, "--txn"))
+	require.Regexp(t, "^(2h|3h)", ctl(t, "kv", "ttl", "a", "--txn", "--keyspace", "shop"))
+	require.NotContains(t, ctl(t, "keyspace", "list"), "new")
+	ctl(t, "keyspace", "enable", "off")
+	eventually(t, "the disabled keyspace has its old value", func() bool {
+		out, _ := runWith("", "kv", "get", "a", "--txn", "--keyspace", "off")
+		return out == "old\n"
+	})
 }
 
 // Keyspaces follow with their restrictions, their deletion, and the reuse of a name within one round.

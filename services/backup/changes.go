@@ -63,6 +63,8 @@ type chunk struct {
 	bad       error
 	gaps      []watch.Gap
 	keyspaces []api.Keyspace
+	// size is that of its changes, as chunkSize counts it.
+	size int64
 	// newest is its greatest commit timestamp. replayed is set if it has nothing above Changes.after.
 	newest   uint64
 	replayed bool
@@ -286,6 +288,7 @@ func (c *Changes) inspect(ctx context.Context, chunks []*chunk) error {
 		for _, row := range rows {
 			if row.Type == cdcpb.Event_COMMITTED {
 				k.newest = max(k.newest, row.CommitTs)
+				k.size += int64(len(row.Key) + len(row.Value) + rowOverhead)
 			}
 		}
 		return nil

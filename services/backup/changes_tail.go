@@ -79,30 +79,36 @@ func (c *Changes) unreplayed(s *segment, until uint64) []*chunk {
 	return slices.DeleteFunc(slices.Clone(s.upTo(until)), func(k *chunk) bool { return k.replayed })
 }
 
-// roundBytes is the stored size of new chunks after which a round ends. So a standby that is far behind has
-// new states to read while it catches up, and little to revert.
-const roundBytes = 32 << 20
+// roundBytes is the size of the new changes after which a round ends. So a standby that is far behind has new
+// states to read while it catches up, and a promotion reverts a round in a few seconds.
+const roundBytes = chunkSize / 2
 
 // nextRound returns the timestamp up to which the next round replays the log, after it has verified these
 // chunks. The result is at most c.after if there is nothing to replay. It is below least only if the log is.
 func (c *Changes) nextRound(ctx context.Context, least uint64) (uint64, error) {
 	for {
-		until := c.End
-		for g := c.Gap(until, Selection{}); g != nil; g = c.Gap(until, Selection{}) {
-			until = g.After // an earlier moment may have further gaps, of keyspaces that are deleted later
-		}
-		size := int64(0)
-		for _, k := range c.needed(until) {
-			if !k.inspected {
-				size += k.object.Size
-			}
-			if end := k.resolved; size > roundBytes && end > c.after && end >= least && c.Gap(end, Selection{}) == nil {
-				until = min(until, end)
-				break
-			}
-		}
-		if err := c.Verify(ctx, until); err != nil || c.End >= until && c.Gap(until, Selection{}) == nil {
+		// A chunk that is read may turn out to be bad, or to be much larger than its compressed object.
+		until := c.roundEnd(least)
+		if err := c.Verify(ctx, until); err != nil || c.roundEnd(least) == until {
 			return until, err
 		}
 	}
+}
+
+// roundEnd is nextRound for what is known of the chunks.
+func (c *Changes) roundEnd(least uint64) uint64 {
+	until, size := c.End, int64(0)
+	for g := c.Gap(until, Selection{}); g != nil; g = c.Gap(until, Selection{}) {
+		until = g.After // an earlier moment may have further gaps, of keyspaces that are deleted later
+	}
+	for _, k := range c.needed(until) {
+		if k.resolved <= c.after {
+			continue
+		}
+		size += max(k.object.Size, k.size)
+		if size > roundBytes && k.resolved >= least && c.Gap(k.resolved, Selection{}) == nil {
+			return min(until, k.resolved)
+		}
+	}
+	return until
 }

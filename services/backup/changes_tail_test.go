@@ -45,6 +45,21 @@ func TestRoundsSkipOnlyReplayedChunks(t *testing.T) {
 	}
 }
 
+// The time to revert a round depends on its changes, however well their chunks are compressed.
+func TestARoundHasALimitedSize(t *testing.T) {
+	l := newLog(t)
+	for i := range uint64(5) {
+		row := put("a", 11+i)
+		row.Value = make([]byte, roundBytes/2)
+		l.chunk("a", 10, 1+i, 11+i, row)
+	}
+	c, until := l.open(), uint64(10)
+	for _, want := range []uint64{12, 14, 15} {
+		until, _ = l.round(c, until, nil)
+		require.Equal(t, want, until)
+	}
+}
+
 // The run that continues may have an earlier name than the one that was ahead.
 func TestRoundsFollowOverlappingRuns(t *testing.T) {
 	l := newLog(t)

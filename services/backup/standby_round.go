@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -8,12 +9,14 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/client/keyclient"
-	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/lease"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/services/revert"
+	"github.com/shoal-kv/shoal/watch"
 )
 
 // A round saves its target, writes ordinary transactions, and saves the new state with a timestamp from after
@@ -85,7 +88,7 @@ func (s *standby) replay(ctx context.Context, r *restoring, added []string) erro
 	// The source may have deleted a keyspace, and created one with the same name. A revert could not undo that
 	// deletion here, so the round deletes only the keys.
 	for _, name := range added {
-		if err := s.makeEqual(ctx, name, func(*kvclient.Client) revert.Source { return noRows{} }); err != nil {
+		if err := s.makeEqual(ctx, name, noRows{}); err != nil {
 			return err
 		}
 	}
@@ -109,7 +112,7 @@ func (s *standby) catchUp(ctx context.Context, r *restoring) error {
 	for _, space := range m.transactionSpaces() {
 		state, err := OpenState(ctx, r.chain, Selection{Keyspace: space.keyspace}, r.RestoreOptions)
 		if err == nil {
-			err = s.makeEqual(ctx, space.keyspace, func(*kvclient.Client) revert.Source { return state })
+			err = s.makeEqual(ctx, space.keyspace, state)
 		}
 		if err != nil {
 			return err
@@ -121,19 +124,60 @@ func (s *standby) catchUp(ctx context.Context, r *restoring) error {
 // revertRound gives all keys the values that they had at the end of the last finished round.
 func (s *standby) revertRound(ctx context.Context) error {
 	p := s.record.Progress
-	s.Step("reverting an unfinished round, which compares all keys")
-	for _, name := range append(slices.Sorted(maps.Keys(p.Keyspaces)), "") {
-		err := s.makeEqual(ctx, name, func(c *kvclient.Client) revert.Source { return revert.Past(c, p.ReadAt) })
-		if err != nil {
-			return errors.Annotate(err, "the unfinished round cannot be reverted")
-		}
+	s.Step("reverting an unfinished round")
+	_, err := s.inRounds(ctx, asOf(p.ReadAt), s.Progress, func(write func(string, Row) error) error {
+		return s.eachChanged(ctx, write)
+	})
+	if err != nil {
+		return errors.Annotate(err, "the unfinished round cannot be reverted")
 	}
 	p.Target = p.Applied
 	return s.save(ctx, p, 0)
 }
 
+// eachChanged calls visit for the keys that have changed since the last finished round, in the keyspaces of
+// that round. The bucket may be gone, and to compare all keys would take as long as two scans. So it asks the
+// standby's own feed. Gaps do not matter: a key can differ between two snapshots only if it has a version
+// between them, and the feed sends each such version.
+func (s *standby) eachChanged(ctx context.Context, visit func(keyspace string, key Row) error) error {
+	p := &s.record.Progress
+	cluster, err := s.pd.Cluster(ctx)
+	if err != nil {
+		return err
+	}
+	var all []api.Keyspace
+	if cluster.Data == registration.KeyspaceData {
+		if all, err = s.pd.Keyspaces(ctx); err != nil {
+			return err
+		}
+	}
+	names := make(map[uint32]string)
+	for _, k := range all {
+		if _, had := p.Keyspaces[k.Name]; had {
+			names[k.ID] = k.Name
+		}
+	}
+	o := watch.Options{AllKeyspaces: true, Reserved: true, From: p.ReadAt}
+	if o.Until, err = s.timestamp(ctx); err != nil {
+		return err
+	}
+	var failed error
+	err = revert.Follow(ctx, s.conn, o, func(b watch.Batch) bool {
+		for i := 0; i < len(b.Changes) && failed == nil; i++ {
+			key := b.Changes[i].Key
+			if id, prefixed := keyspace.IDOf(key); !prefixed || cluster.Data != registration.KeyspaceData {
+				failed = visit("", Row{Key: key})
+			} else if names[id] != "" {
+				failed = visit(names[id], Row{Key: keyspace.TrimPrefix(key)})
+			}
+		}
+		return failed == nil
+	})
+	return cmp.Or(failed, err)
+}
+
 // makeEqual writes the keys of a keyspace that differ from a source, also the reserved ones.
-func (s *standby) makeEqual(ctx context.Context, keyspace string, source func(*kvclient.Client) revert.Source) error {
+func (s *standby) makeEqual(ctx context.Context, keyspace string, source revert.Source) error {
 	client, err := s.openKeys(ctx, keyspace)
 	if err != nil {
 		return err
@@ -144,7 +188,7 @@ func (s *standby) makeEqual(ctx context.Context, keyspace string, source func(*k
 		return err
 	}
 	r := revert.Revert{
-		Client: client, Source: source(client), Began: now, Verbatim: true,
+		Client: client, Source: source, Began: now, Verbatim: true,
 		Progress: func(rows, bytes int) { s.Progress(uint64(rows), uint64(bytes)) },
 	}
 	_, err = r.Run(ctx)

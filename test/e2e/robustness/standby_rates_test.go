@@ -17,7 +17,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal"
 	"github.com/shoal-kv/shoal/client/bulk"
+	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/test/testkit/connect"
 	"github.com/shoal-kv/shoal/test/testkit/process"
 	"github.com/shoal-kv/shoal/test/testkit/size"
@@ -75,30 +77,42 @@ func TestStandbyRates(t *testing.T) {
 	}
 }
 
-func measureStandby(t *testing.T, keys int) {
+// loadedSites returns a source with keys, and a standby whose follower has loaded them from url.
+func loadedSites(t *testing.T, keys int) (source, standby *site, follower *process.Process, url string) {
 	setup, url := process.Setup{Schedulers: 1, Stores: 1}, filepath.Join(t.TempDir(), "backups")
 	if size.Full() {
 		url = urlAt(startObjectStore(t).address, "rates")
 	}
-	source, standby := startSite(t, setup), startSite(t, setup)
+	source, standby = startSite(t, setup), startSite(t, setup)
 	source.load(keys)
 	source.open("")
 	service := source.service("service", "backup", url, "--every", "24h", "--log", "--ratelimit", "0")
 	require.Eventually(t, func() bool { return strings.Contains(service.Output(), "is good") }, time.Hour, 50*time.Millisecond)
-	follower := standby.service("follower", "restore", url, "--follow")
+	follower = standby.service("follower", "restore", url, "--follow")
 	standby.awaitApplied(1)
+	return source, standby, follower, url
+}
+
+// awaitLog returns a timestamp that the log has reached, and that follows all commits so far.
+func (s *site) awaitLog(url string) uint64 {
+	end := s.now()
+	require.NoError(s.t, s.db.Delete(s.t.Context(), []byte("absent")))
+	require.Eventually(s.t, func() bool {
+		var all []drillInterval
+		s.ctl(&all, "backup", url, "--list")
+		return all[0].Until >= end
+	}, 10*time.Minute, 500*time.Millisecond)
+	return end
+}
+
+func measureStandby(t *testing.T, keys int) {
+	source, standby, follower, url := loadedSites(t, keys)
 	memory := follower.PeakMemory()
 	follower.Stop()
 
 	// The source writes alone, and the standby then replays alone, because they share the cores.
 	writing := size.Pick(time.Second, time.Minute)
-	commits, end := source.overwrite(keys, 0, writing), source.now()
-	require.NoError(t, source.db.Delete(t.Context(), []byte("absent")))
-	require.Eventually(t, func() bool {
-		var all []drillInterval
-		source.ctl(&all, "backup", url, "--list")
-		return all[0].Until >= end
-	}, 10*time.Minute, 500*time.Millisecond)
+	commits, end := source.overwrite(keys, 0, writing), source.awaitLog(url)
 	began := time.Now()
 	follower.Start()
 	standby.awaitApplied(end)
@@ -118,6 +132,56 @@ func measureStandby(t *testing.T, keys int) {
 		assert.Less(t, replaying, writing/2)
 		assert.Greater(t, perSecond(steady, steadily), 1950.0)
 		assert.Less(t, lag, 15.0)
+		assert.Less(t, promotion.took, 10*time.Second)
+	}
+}
+
+// A promotion without the bucket takes less than 10 s in its worst case: the follower was far behind, and has
+// died at the very end of a round of the greatest size.
+func TestPromotionAfterAnUnfinishedRound(t *testing.T) {
+	for _, keys := range size.Pick([]int{10_000}, []int{100_000, 10_000_000}) {
+		t.Run(fmt.Sprint(keys), func(t *testing.T) { measurePromotion(t, keys) })
+	}
+}
+
+func measurePromotion(t *testing.T, keys int) {
+	source, standby, follower, url := loadedSites(t, keys)
+	t.Logf("the follower loads the keys in %d MiB", follower.PeakMemory()>>20)
+	follower.Stop()
+	before, sample := standby.fence().Progress, ratesKey(0)
+	want, err := source.db.Get(t.Context(), sample)
+	require.NoError(t, err)
+	require.NoError(t, source.db.Put(t.Context(), sample, []byte("lost")))
+	// Transactions of many keys fill more than a round sooner than overwrite does.
+	rng := rand.NewChaCha8([32]byte{})
+	for range size.Pick(5, 150) {
+		require.NoError(t, source.db.Update(t.Context(), func(tx *shoal.Tx) error {
+			for range 1000 {
+				value := make([]byte, ratesValue)
+				_, _ = rng.Read(value)
+				_ = tx.Put(ratesKey(rand.IntN(keys)), value) // the commit reports it
+			}
+			return nil
+		}))
+	}
+	source.awaitLog(url)
+	follower.Start()
+	standby.awaitApplied(before.Applied + 1)
+	follower.Stop()
+
+	// A kill would seldom fall between a round's last commit and its report, so the test undoes that report.
+	f := standby.fence()
+	before.Sequence, before.Target = f.Progress.Sequence+1, f.Progress.Target
+	undo := api.FenceReport{Epoch: f.Epoch, Progress: &before}
+	require.NoError(t, connect.To(t, standby.PD()).API().ReportFence(t.Context(), undo))
+	promotion := standby.measured("promote", "--without-bucket")
+	t.Logf("the promotion takes %.1f s in %d MiB", promotion.took.Seconds(), promotion.memory)
+	standby.open("")
+	got, err := standby.db.Get(t.Context(), sample)
+	require.NoError(t, err)
+	require.Equal(t, want, got)
+	assert.LessOrEqual(t, promotion.memory, 256)
+	if size.Full() {
 		assert.Less(t, promotion.took, 10*time.Second)
 	}
 }
