@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// reportsTimeout limits the wait for the stores' reports to a new leader of the schedulers. That leader counts
-	// a store as silent after 20 seconds, so only a further failover makes the wait last this long.
+	// reportsTimeout limits the wait for the stores' reports to a new leader of the schedulers. That leader
+	// counts a store as silent after 20 seconds, so only a further failover makes the wait last this long.
 	reportsTimeout = 30 * time.Second
 	// reportsEvery is the interval of the checks during that wait.
 	reportsEvery = 250 * time.Millisecond
@@ -75,8 +75,8 @@ the exit code is 1 if an item fails.`,
 	return cmd
 }
 
-// awaitHealth repeats the check while the scheduler cannot know whether the cluster is available. An immediate
-// failure would alarm scripts after each restart of a leading scheduler, although all requests work.
+// awaitHealth repeats the check while the scheduler cannot know whether the cluster is available. An
+// immediate failure would alarm scripts after each restart of a leading scheduler, although requests work.
 func (o *options) awaitHealth(cmd *cobra.Command) (api.Health, error) {
 	timeout := reportsTimeout
 	if cmd.Flags().Changed("timeout") {

@@ -32,8 +32,8 @@ func TestHealthWithoutALeader(t *testing.T) {
 	require.Equal(t, api.Unavailable, h.Level)
 }
 
-// A new leader of the schedulers does not know at once whether the regions are available. The command succeeds
-// only after it does.
+// A new leader of the schedulers does not know at once whether the regions are available. The command
+// succeeds only after it does.
 func TestHealthAfterAFailover(t *testing.T) {
 	unknown := api.Health{Level: api.Waits, Headline: "2 of 3 stores have yet to report", Regions: 4, Unconfirmed: 3}
 	answering := func(answers ...api.Health) (pd string) { // the last answer repeats

@@ -279,8 +279,8 @@ func (q *Requirements) lacksRoom(r *cluster.Region) bool {
 	return voters > 0 && q.available(r)
 }
 
-// unconfirmed reports whether a region accepts writes only together with stores that have yet to report to this
-// term. Such stores count as alive, but may be dead or full.
+// unconfirmed reports whether a region accepts writes only together with stores that have yet to report to
+// this term. Such stores count as alive, but may be dead or full.
 func (q *Requirements) unconfirmed(r *cluster.Region) bool {
 	_, voters := r.LostQuorum(func(id uint64) bool {
 		return q.alive(id) && !q.store(id).Heard.IsZero() && !q.store(id).Full()

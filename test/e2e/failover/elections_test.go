@@ -197,7 +197,7 @@ func series(t *testing.T, c *process.Cluster, address, name string) []*dto.Metri
 	return families[name].GetMetric()
 }
 
-// histogram follows a duration that a process measures itself. That shows whether a fault reaches the process.
+// histogram follows a duration that a process measures itself. That shows whether a fault reaches it.
 type histogram struct {
 	t             *testing.T
 	c             *process.Cluster

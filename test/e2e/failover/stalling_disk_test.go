@@ -26,11 +26,11 @@ const (
 	longestRequest = 128 << 10
 )
 
-// stallingDisk is a file system of FUSE that keeps its files in a directory of the test. It alternates between
-// quick and slow phases, and each sync that begins in a slow phase stalls.
+// stallingDisk is a file system of FUSE that keeps its files in a directory of the test. It alternates
+// between quick and slow phases, and each sync that begins in a slow phase stalls.
 //
-// The obvious way is to delay the system call fdatasync, with strace or seccomp. But a store syncs its raft log
-// through io_uring, where a thread of the kernel does the work without any system call.
+// The obvious way is to delay the system call fdatasync, with strace or seccomp. But a store syncs its raft
+// log through io_uring, where a thread of the kernel does the work without any system call.
 type stallingDisk struct {
 	fuse.RawFileSystem
 	// stalled counts the stalled syncs, and stalledInRing those of them that io_uring has requested.
