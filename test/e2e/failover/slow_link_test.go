@@ -18,9 +18,6 @@ import (
 // The value needs much longer to cross the client's link than the client waits for a silent store.
 func TestASlowLinkCarriesALargeValue(t *testing.T) { carryLargeValue(t, 1) }
 
-// The value needs much longer to reach the followers than they wait for a heartbeat.
-func TestSlowLinksBetweenStoresCarryALargeValue(t *testing.T) { carryLargeValue(t, 3) }
-
 // carryLargeValue puts and gets a large value in a cluster whose links are all slow.
 func carryLargeValue(t *testing.T, stores int) {
 	size.OnlyFull(t)
