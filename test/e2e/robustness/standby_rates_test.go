@@ -4,6 +4,7 @@ package robustness
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -97,11 +98,13 @@ func loadedSites(t *testing.T, keys int) (source, standby *site, follower *proce
 func (s *site) awaitLog(url string) uint64 {
 	end := s.now()
 	require.NoError(s.t, s.db.Delete(s.t.Context(), []byte("absent")))
-	require.Eventually(s.t, func() bool {
+	require.EventuallyWithT(s.t, func(t *assert.CollectT) {
 		var all []drillInterval
-		s.ctl(&all, "backup", url, "--list")
-		return all[0].Until >= end
-	}, 10*time.Minute, 500*time.Millisecond)
+		answer, err := s.Command("ctl", "backup", url, "--list", "-o", "json").Output()
+		require.NoError(t, err, "%s", answer)
+		require.NoError(t, json.Unmarshal(answer, &all))
+		require.GreaterOrEqual(t, all[0].Until, end)
+	}, 2*time.Minute, 500*time.Millisecond)
 	return end
 }
 
