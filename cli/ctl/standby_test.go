@@ -202,7 +202,9 @@ func TestAPromotionRevertsOnlyTheRound(t *testing.T) {
 	require.Less(t, rows, uint64(untouched))
 	require.Equal(t, want, scanned(t, "--txn"))
 	require.Regexp(t, "^(2h|3h)", ctl(t, "kv", "ttl", "a", "--txn", "--keyspace", "shop"))
-	require.NotContains(t, ctl(t, "keyspace", "list"), "new")
+	eventually(t, "the round's keyspace is deleted", func() bool {
+		return !strings.Contains(ctl(t, "keyspace", "list"), "new")
+	})
 	ctl(t, "keyspace", "enable", "off")
 	eventually(t, "the disabled keyspace has its old value", func() bool {
 		out, _ := runWith("", "kv", "get", "a", "--txn", "--keyspace", "off")
