@@ -16,10 +16,7 @@ import (
 )
 
 // The value needs much longer to cross the client's link than the client waits for a silent store.
-func TestASlowLinkCarriesALargeValue(t *testing.T) { carryLargeValue(t, 1) }
-
-// carryLargeValue puts and gets a large value in a cluster whose links are all slow.
-func carryLargeValue(t *testing.T, stores int) {
+func TestASlowLinkCarriesALargeValue(t *testing.T) {
 	size.OnlyFull(t)
 	const (
 		valueSize = 6 << 20
@@ -27,7 +24,7 @@ func carryLargeValue(t *testing.T, stores int) {
 		pause    = 50 * time.Millisecond
 		crossing = valueSize / (32 << 10) * pause
 	)
-	c, tap := startBehindTap(t, 3, stores)
+	c, tap := startBehindTap(t, 3, 1)
 	db, err := shoal.Open(t.Context(), c.Endpoints(), shoal.Options{})
 	require.NoError(t, err)
 	defer db.Close()
