@@ -28,8 +28,8 @@ var bugs = []struct{ name, file, old, broken, test, symptom string }{
 		"TestTransactions/undetermined", "was rolled back",
 	},
 	{
-		"event-divides-timestamp", "internal/watchprogress/sorter.go",
-		"size >= least && item.CommitTS != last", "size >= least && last == last",
+		"event-divides-timestamp", "internal/watchprogress/batch.go",
+		"size >= BatchBytes && item.CommitTS != last", "size >= BatchBytes && last == last",
 		"TestTransactions/whole-timestamps", "changes in the event",
 	},
 	{
