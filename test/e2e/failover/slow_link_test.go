@@ -16,7 +16,13 @@ import (
 )
 
 // The value needs much longer to cross the client's link than the client waits for a silent store.
-func TestASlowLinkCarriesALargeValue(t *testing.T) {
+func TestASlowLinkCarriesALargeValue(t *testing.T) { carryLargeValue(t, 1) }
+
+// The value needs much longer to reach the followers than they wait for a heartbeat.
+func TestSlowLinksBetweenStoresCarryALargeValue(t *testing.T) { carryLargeValue(t, 3) }
+
+// carryLargeValue puts and gets a large value in a cluster whose links are all slow.
+func carryLargeValue(t *testing.T, stores int) {
 	size.OnlyFull(t)
 	const (
 		valueSize = 6 << 20
@@ -24,7 +30,7 @@ func TestASlowLinkCarriesALargeValue(t *testing.T) {
 		pause    = 50 * time.Millisecond
 		crossing = valueSize / (32 << 10) * pause
 	)
-	c, tap := startBehindTap(t, 3, 1)
+	c, tap := startBehindTap(t, 3, stores)
 	db, err := shoal.Open(t.Context(), c.Endpoints(), shoal.Options{})
 	require.NoError(t, err)
 	defer db.Close()
