@@ -216,28 +216,40 @@ func (r *Raft) recordHeartbeatResponse(m eraftpb.Message, pr *Progress) {
 		r.recordHold(&m, pr)
 		r.confirmReads()
 	}
-	pr.probing, pr.loading = false, false
+	pr.loading = false
 }
 
 // resend sends an append to a follower that lags, because earlier ones may have been lost.
+//
+// An unanswered probe may also be still on its way, because heartbeats can overtake appends. So it is repeated
+// without its entries. Otherwise each heartbeat would add another copy of them to a link that is already slow.
 func (r *Raft) resend(to uint64, pr *Progress) {
+	unanswered := pr.probing
+	pr.probing = false
 	switch {
 	case pr.State == ProgressReplicate && pr.inflight.full():
-		r.probeWindow(to, pr)
+		if !r.sendEmptyAppend(to, pr) {
+			pr.becomeProbe()
+			r.sendAppend(to)
+		}
+	case pr.State == ProgressProbe && unanswered:
+		if !r.sendEmptyAppend(to, pr) {
+			r.sendAppend(to)
+		}
 	case pr.Match < r.RaftLog.LastIndex() || pr.State == ProgressProbe:
 		r.sendAppend(to)
 	}
 }
 
-// probeWindow sends an empty append to a follower whose inflight window is full. If all appends in the window
-// were lost, the follower rejects this one. An append contains the term of the entry before it. If the
-// leader's log no longer has this term, the leader probes from the follower's match index on.
-func (r *Raft) probeWindow(to uint64, pr *Progress) {
+// sendEmptyAppend sends an append without entries, which the follower rejects if it lacks an entry before
+// pr.Next. It returns false, and sends nothing, if the leader's log no longer has the term of the last of
+// these entries.
+func (r *Raft) sendEmptyAppend(to uint64, pr *Progress) bool {
 	prevTerm, err := r.RaftLog.Term(pr.Next - 1)
-	if err == nil {
-		r.sendEntries(to, pr.Next-1, prevTerm, nil)
-		return
+	if err != nil {
+		return false
 	}
-	pr.becomeProbe()
-	r.sendAppend(to)
+	r.sendEntries(to, pr.Next-1, prevTerm, nil)
+	pr.sent(0, 0)
+	return true
 }

@@ -418,3 +418,33 @@ func TestDiffu(t *testing.T) {
 	require.Empty(t, diffu("a\nb", "a\nb"))
 	require.Equal(t, "  a\n- b\n+ c\n- \n+ d\n", diffu("a\nb", "a\nc\nd"))
 }
+
+// Heartbeats can overtake a large probe on a slow link. Their responses must not make the leader send its
+// entries again and again.
+func TestAnUnansweredProbeIsRepeatedWithoutEntries(t *testing.T) {
+	rn, s := lead(t, nil)
+	rn.ReportUnreachable(2)
+	entriesSent := func() (appends, entries int) {
+		for _, m := range workAll(t, rn, s) {
+			if m.To == 2 && m.MsgType == eraftpb.MessageType_MsgAppend {
+				appends, entries = appends+1, entries+len(m.Entries)
+			}
+		}
+		return appends, entries
+	}
+	before := rn.Raft.RaftLog.LastIndex()
+	require.NoError(t, rn.Propose([]byte("large")))
+	_, entries := entriesSent()
+	require.Equal(t, 1, entries, "the probe")
+
+	for range 3 {
+		step(t, rn, eraftpb.Message{MsgType: eraftpb.MessageType_MsgHeartbeatResponse, From: 2, To: 1, Term: rn.Raft.Term})
+		appends, entries := entriesSent()
+		require.Equal(t, 1, appends)
+		require.Zero(t, entries)
+	}
+
+	ack(t, rn, 2, before) // so the first probe was lost
+	_, entries = entriesSent()
+	require.Equal(t, 1, entries)
+}
