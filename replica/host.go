@@ -41,7 +41,7 @@ import (
 // engine, without one.
 
 // Host is a process's part of any number of groups. They share one log, one sync for all commands that wait,
-// and one connection to each other host.
+// and the connections to each other host.
 type Host struct {
 	cfg Config
 	// only, unless 0, is the only group that the host accepts.

@@ -134,7 +134,8 @@ type Queues struct {
 	// LogSize is the maximum amount of data of entries that wait for the log writer. 0 means a share of
 	// memory-usage-limit, at most 64 MiB.
 	LogSize Size `toml:"log-size"`
-	// TransportMessages is the maximum number of raft messages that wait for one other store.
+	// TransportMessages is the maximum number of raft messages that wait for each of the two connections
+	// to another store.
 	TransportMessages int `toml:"transport-messages"`
 	// TransportSize is the same limit in bytes. 0 means a share of memory-usage-limit, at most 64 MiB.
 	TransportSize Size `toml:"transport-size"`

@@ -6,7 +6,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 )
 
-// queue has the waiting messages for one store, bounded by count and by encoded bytes. It has many writers
+// queue has the waiting messages of one stream, bounded by count and by encoded bytes. It has many writers
 // and one reader.
 type queue struct {
 	maxMessages, maxBytes int

@@ -7,12 +7,15 @@ import (
 	"time"
 
 	"github.com/pingcap/errors"
+	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"go.uber.org/zap"
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
 	"github.com/shoal-kv/shoal/internal/wait"
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 )
 
 const (
@@ -25,19 +28,36 @@ const (
 	settled  = 2 * time.Second
 )
 
-// remote is the connection to one other store. Its goroutine, run, keeps the stream of raft messages.
+// remote is the sending side for one other store. Its goroutine, run, keeps the two streams open.
 type remote struct {
 	transport *Transport
 	storeID   uint64
-	queue     *queue
+	// replication and control are the queues of the two streams.
+	replication, control *queue
 
 	mu      sync.Mutex
 	address string // the last known one
 }
 
 func newRemote(t *Transport, storeID uint64) *remote {
-	q := newQueue(t.opts.Limits.QueueMessages, t.opts.Limits.QueueBytes)
-	return &remote{transport: t, storeID: storeID, queue: q}
+	l := &t.opts.Limits
+	return &remote{
+		transport: t, storeID: storeID,
+		replication: newQueue(l.QueueMessages, l.QueueBytes), control: newQueue(l.QueueMessages, l.QueueBytes),
+	}
+}
+
+// queueFor returns the queue of the stream that carries a message. Responses to appends are small, but they
+// leave with the appends of other regions, so that a busy store sends one frame for both.
+func (r *remote) queueFor(m *raft_serverpb.RaftMessage) *queue {
+	switch m.GetMessage().GetMsgType() {
+	case eraftpb.MessageType_MsgAppend, eraftpb.MessageType_MsgAppendResponse:
+		return r.replication
+	}
+	if m.ExtraMsg.GetType() == storemsg.TypeCommitMerge { // it has the last entries of the merge's source
+		return r.replication
+	}
+	return r.control
 }
 
 func (r *remote) run() {
@@ -52,7 +72,7 @@ func (r *remote) run() {
 			pauses.Reset()
 			reported = false
 		}
-		t.metrics.dropped.WithLabelValues(reasonUnreachable).Add(float64(r.queue.clear()))
+		t.metrics.dropped.WithLabelValues(reasonUnreachable).Add(float64(r.replication.clear() + r.control.clear()))
 		t.metrics.countUnreachable(r.storeID)
 		t.opts.Handler.Unreachable(r.storeID)
 		if !reported { // once for an outage, not for every attempt
@@ -67,9 +87,10 @@ func (r *remote) run() {
 
 // waitForMessages waits until messages are queued. It returns false if the transport closes first.
 func (r *remote) waitForMessages() bool {
-	for r.queue.empty() {
+	for r.replication.empty() && r.control.empty() {
 		select {
-		case <-r.queue.wake:
+		case <-r.replication.wake:
+		case <-r.control.wake:
 		case <-r.transport.ctx.Done():
 			return false
 		}
@@ -77,15 +98,34 @@ func (r *remote) waitForMessages() bool {
 	return true
 }
 
-// session connects to the store and sends queued messages until the stream ends. It returns the time at which
-// the stream was opened (zero if it never was), and the error that ended the session.
+// session connects to the store and sends queued messages until a stream ends. It returns the time at which
+// the control stream was opened (zero if it never was), and the error that ended the session.
 func (r *remote) session(ctx context.Context) (opened time.Time, err error) {
-	conn, err := r.dial(ctx)
+	address, err := r.resolve(ctx)
+	if err != nil {
+		return time.Time{}, err
+	}
+	streams, ctx := errgroup.WithContext(ctx)
+	streams.Go(func() (err error) {
+		opened, err = r.stream(ctx, address, r.control)
+		return err
+	})
+	streams.Go(func() error {
+		_, err := r.stream(ctx, address, r.replication)
+		return err
+	})
+	err = streams.Wait()
+	return opened, errors.Annotatef(err, "raft stream to %s", address)
+}
+
+// stream sends the messages of a queue on a new connection, until an error ends the stream. It also returns
+// the time at which the stream was opened, or zero if it never was.
+func (r *remote) stream(ctx context.Context, address string, q *queue) (opened time.Time, err error) {
+	conn, err := r.transport.opts.Dial(address)
 	if err != nil {
 		return time.Time{}, err
 	}
 	defer conn.Close() // its stream has ended
-	defer func() { err = errors.Annotatef(err, "raft stream to %s", conn.Target()) }()
 	ctx, cancel := context.WithCancel(ctx)
 	stream, err := tikvpb.NewTikvClient(conn).BatchRaft(r.transport.identify(ctx, r.storeID))
 	if err != nil {
@@ -107,14 +147,14 @@ func (r *remote) session(ctx context.Context) (opened time.Time, err error) {
 		<-ended
 	}()
 	for {
-		if err := r.pump(stream); err == io.EOF {
+		if err := r.pump(stream, q); err == io.EOF {
 			<-ended
 			return opened, cause
 		} else if err != nil {
 			return opened, err
 		}
 		select {
-		case <-r.queue.wake:
+		case <-q.wake:
 		case <-ended:
 			return opened, cause
 		}
@@ -123,14 +163,14 @@ func (r *remote) session(ctx context.Context) (opened time.Time, err error) {
 
 // pump sends all waiting messages. An io.EOF means that the store has ended the stream, and that its answer
 // has the reason.
-func (r *remote) pump(stream tikvpb.Tikv_BatchRaftClient) error {
+func (r *remote) pump(stream tikvpb.Tikv_BatchRaftClient, q *queue) error {
 	t := r.transport
 	for {
-		if r.queue.takeLost() {
+		if q.takeLost() {
 			t.metrics.countUnreachable(r.storeID)
 			t.opts.Handler.Unreachable(r.storeID)
 		}
-		msgs := r.queue.take(t.opts.Limits.FrameMessages, t.opts.Limits.FrameBytes)
+		msgs := q.take(t.opts.Limits.FrameMessages, t.opts.Limits.FrameBytes)
 		if len(msgs) == 0 {
 			return nil
 		}

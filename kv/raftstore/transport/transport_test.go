@@ -123,7 +123,7 @@ func TestUnreachableStore(t *testing.T) {
 		require.Greater(t, time.Since(began), 3*minPause)
 		require.Positive(t, one.dropped(reasonUnreachable))
 		// Without messages there are no more attempts.
-		eventually(t, func() bool { return one.remotes[3].queue.empty() }, "drained")
+		eventually(t, func() bool { return one.remotes[3].replication.empty() }, "drained")
 		sendUntil(t, one, start(t, d, 3, "127.0.0.1:0"), 9)
 	})
 }
@@ -136,7 +136,7 @@ func TestStuckReceiver(t *testing.T) {
 		const queueBytes = 8 << 20
 		one := start(t, d, 1, "127.0.0.1:0", func(o *Options) { o.Limits.QueueBytes = queueBytes })
 		two := start(t, d, 2, "127.0.0.1:0")
-		stuck := &stuckServer{resume: make(chan struct{}), accepted: make(chan struct{}, 1)}
+		stuck := &stuckServer{resume: make(chan struct{}), accepted: make(chan struct{}, 2)}
 		addr := d.serveOther(t, stuck)
 		d.set(3, addr)
 		one.Send(list(message(1, 3, 1, 0, 10)))
@@ -147,7 +147,7 @@ func TestStuckReceiver(t *testing.T) {
 			one.Send(list(message(1, 3, 1, i, size)))
 		}
 		eventually(t, func() bool { return one.dropped(reasonQueueFull) > count/2 }, "dropped")
-		q := one.remotes[3].queue
+		q := one.remotes[3].replication
 		q.mu.Lock()
 		require.LessOrEqual(t, q.bytes, queueBytes)
 		require.LessOrEqual(t, cap(q.items), 2*queueBytes/size+64)
@@ -168,6 +168,41 @@ func TestStuckReceiver(t *testing.T) {
 		eventually(t, func() bool { return one.lost(3) > 0 }, "the loss is reported")
 	})
 }
+
+// Heartbeats overtake the appends that a store has not read, as they do on a slow link.
+func TestHeartbeatsDoNotWaitForAppends(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := new(directory)
+		resume, heartbeats := make(chan struct{}), make(chan *raft_serverpb.RaftMessage, 1)
+		defer close(resume)
+		one := start(t, d, 1, "127.0.0.1:0")
+		start(t, d, 2, "127.0.0.1:0", func(o *Options) {
+			o.Handler = deliverFunc{o.Handler, func(msgs []*raft_serverpb.RaftMessage) {
+				if msgs[0].Message.MsgType == eraftpb.MessageType_MsgAppend {
+					<-resume
+				} else {
+					heartbeats <- msgs[0]
+				}
+			}}
+		})
+		for i := range uint64(8) {
+			one.Send(list(message(1, 2, 1, i, 1<<20)))
+		}
+		heartbeat := message(1, 2, 1, 0, 0)
+		heartbeat.Message = &eraftpb.Message{MsgType: eraftpb.MessageType_MsgHeartbeat, From: 10, To: 20, Term: 6}
+		one.Send(list(heartbeat))
+		eventually(t, func() bool { return len(heartbeats) == 1 }, "the heartbeat")
+		require.Equal(t, heartbeat, <-heartbeats)
+	})
+}
+
+// deliverFunc is a Handler with another Deliver.
+type deliverFunc struct {
+	Handler
+	deliver func(msgs []*raft_serverpb.RaftMessage)
+}
+
+func (h deliverFunc) Deliver(msgs []*raft_serverpb.RaftMessage) { h.deliver(msgs) }
 
 // stuckServer accepts streams and does not read them before resume.
 type stuckServer struct {
@@ -207,7 +242,7 @@ func (s *stuckServer) Snapshot(stream tikvpb.Tikv_SnapshotServer) error {
 func TestCloseWhileStuck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := new(directory)
-		stuck := &stuckServer{resume: make(chan struct{}), accepted: make(chan struct{}, 1)}
+		stuck := &stuckServer{resume: make(chan struct{}), accepted: make(chan struct{}, 2)}
 		addr := d.serveOther(t, stuck)
 		d.set(3, addr)
 		one := start(t, d, 1, "127.0.0.1:0")
@@ -265,7 +300,7 @@ func TestWrongStoreAtTheAddress(t *testing.T) {
 		d.set(2, three.addr)
 		one.Send(list(message(1, 2, 1, 1, 10)))
 		eventually(t, func() bool { return one.lost(2) > 0 }, "reported")
-		require.Equal(t, 1, three.refused(reasonStore))
+		require.Positive(t, three.refused(reasonStore))
 		require.Empty(t, three.messages())
 		two := start(t, d, 2, "127.0.0.1:0")
 		sendUntil(t, one, two, 2) // works as soon as the address is correct
