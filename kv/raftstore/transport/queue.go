@@ -3,6 +3,7 @@ package transport
 import (
 	"sync"
 
+	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 )
 
@@ -17,6 +18,21 @@ type queue struct {
 	head  int
 	bytes int
 	lost  bool // put refused a message since the last call of takeLost
+	// emptyAppends has the waiting appends without entries. A leader sends one to a lagging follower after each
+	// heartbeat. While a large entry occupies a slow link, the copies for a few hundred regions would fill the
+	// queue, and each region would then send its entries again.
+	emptyAppends map[emptyAppend]struct{}
+}
+
+// emptyAppend identifies an append without entries.
+type emptyAppend struct{ region, to, term, index, commit uint64 }
+
+func asEmptyAppend(m *raft_serverpb.RaftMessage) (emptyAppend, bool) {
+	a := m.Message
+	if a.GetMsgType() != eraftpb.MessageType_MsgAppend || len(a.Entries) > 0 {
+		return emptyAppend{}, false
+	}
+	return emptyAppend{m.RegionId, a.To, a.Term, a.Index, a.Commit}, true
 }
 
 type item struct {
@@ -25,15 +41,25 @@ type item struct {
 }
 
 func newQueue(maxMessages, maxBytes int) *queue {
-	return &queue{maxMessages: maxMessages, maxBytes: maxBytes, wake: make(chan struct{}, 1)}
+	return &queue{
+		maxMessages: maxMessages, maxBytes: maxBytes, wake: make(chan struct{}, 1),
+		emptyAppends: make(map[emptyAppend]struct{}),
+	}
 }
 
 // put adds a message and returns true, unless it does not fit. An empty queue accepts a message of any size,
 // because raft would repeat a rejected one forever. The reader sees it at the next wakeUp at the latest.
+// The copy of an empty append that still waits is not added, and is no loss.
 func (q *queue) put(m *raft_serverpb.RaftMessage) bool {
 	size := m.Size()
+	id, isEmpty := asEmptyAppend(m)
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	if isEmpty {
+		if _, waits := q.emptyAppends[id]; waits {
+			return true
+		}
+	}
 	if waiting := len(q.items) - q.head; waiting >= q.maxMessages || waiting > 0 && q.bytes+size > q.maxBytes {
 		q.lost = true
 		return false
@@ -43,6 +69,9 @@ func (q *queue) put(m *raft_serverpb.RaftMessage) bool {
 	}
 	q.items = append(q.items, item{m, size})
 	q.bytes += size
+	if isEmpty {
+		q.emptyAppends[id] = struct{}{}
+	}
 	return true
 }
 
@@ -69,6 +98,9 @@ func (q *queue) take(maxMessages, maxBytes int) []*raft_serverpb.RaftMessage {
 	msgs := make([]*raft_serverpb.RaftMessage, n)
 	for i := range msgs {
 		msgs[i] = waiting[i].msg
+		if id, isEmpty := asEmptyAppend(msgs[i]); isEmpty {
+			delete(q.emptyAppends, id)
+		}
 	}
 	clear(waiting[:n])
 	q.head += n
@@ -91,6 +123,7 @@ func (q *queue) clear() int {
 	defer q.mu.Unlock()
 	n := len(q.items) - q.head
 	clear(q.items[q.head:])
+	clear(q.emptyAppends)
 	q.items, q.head, q.bytes, q.lost = q.items[:0], 0, 0, false
 	return n
 }

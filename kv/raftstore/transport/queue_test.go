@@ -62,3 +62,28 @@ func TestQueue(t *testing.T) {
 		})
 	})
 }
+
+func TestCopiesOfAnEmptyAppendDoNotFillTheQueue(t *testing.T) {
+	q := newQueue(4, 1<<20)
+	empty := func(region, index uint64) *raft_serverpb.RaftMessage {
+		m := message(1, 2, region, index, 0)
+		m.Message.Entries = nil
+		return m
+	}
+	want := list(empty(1, 7), empty(2, 7), empty(1, 8))
+	putCopies := func() {
+		for range 10 {
+			for _, m := range want {
+				require.True(t, q.put(m))
+			}
+		}
+	}
+	putCopies()
+	require.False(t, q.takeLost())
+	require.Equal(t, want, q.take(100, 1<<20))
+
+	putCopies() // the first ones may have been lost on the way
+	require.Equal(t, len(want), q.clear())
+	putCopies()
+	require.Equal(t, want, q.take(100, 1<<20))
+}

@@ -11,7 +11,6 @@ import (
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"go.uber.org/zap"
-	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
 	"github.com/shoal-kv/shoal/internal/wait"
@@ -68,13 +67,11 @@ func (r *remote) run() {
 		if t.ctx.Err() != nil {
 			return
 		}
-		if !opened.IsZero() && time.Since(opened) > settled {
+		if hasSettled(opened) {
 			pauses.Reset()
 			reported = false
 		}
-		t.metrics.dropped.WithLabelValues(reasonUnreachable).Add(float64(r.replication.clear() + r.control.clear()))
-		t.metrics.countUnreachable(r.storeID)
-		t.opts.Handler.Unreachable(r.storeID)
+		r.reportLoss(r.replication.clear() + r.control.clear())
 		if !reported { // once for an outage, not for every attempt
 			t.log.Warn("lost the raft stream to a store, trying again", zap.Uint64("store-id", r.storeID), zap.Error(err))
 			reported = true
@@ -83,6 +80,14 @@ func (r *remote) run() {
 			return
 		}
 	}
+}
+
+// reportLoss informs the raftstore that messages are lost, and counts those that were dropped from a queue.
+func (r *remote) reportLoss(dropped int) {
+	t := r.transport
+	t.metrics.dropped.WithLabelValues(reasonUnreachable).Add(float64(dropped))
+	t.metrics.countUnreachable(r.storeID)
+	t.opts.Handler.Unreachable(r.storeID)
 }
 
 // waitForMessages waits until messages are queued. It returns false if the transport closes first.
@@ -98,25 +103,42 @@ func (r *remote) waitForMessages() bool {
 	return true
 }
 
-// session connects to the store and sends queued messages until a stream ends. It returns the time at which
-// the control stream was opened (zero if it never was), and the error that ended the session.
+// session connects to the store and sends queued messages until the control stream ends. It returns the time
+// at which that stream was opened (zero if it never was), and the error that ended it.
 func (r *remote) session(ctx context.Context) (opened time.Time, err error) {
 	address, err := r.resolve(ctx)
 	if err != nil {
 		return time.Time{}, err
 	}
-	streams, ctx := errgroup.WithContext(ctx)
-	streams.Go(func() (err error) {
-		opened, err = r.stream(ctx, address, r.control)
-		return err
-	})
-	streams.Go(func() error {
-		_, err := r.stream(ctx, address, r.replication)
-		return err
-	})
-	err = streams.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	var replicating sync.WaitGroup
+	defer replicating.Wait()
+	defer cancel()
+	replicating.Go(func() { r.replicate(ctx, address) })
+	opened, err = r.stream(ctx, address, r.control)
 	return opened, errors.Annotatef(err, "raft stream to %s", address)
 }
+
+// replicate keeps the replication stream open until the session ends. A congested link may break this stream
+// alone, and the heartbeats must continue then.
+func (r *remote) replicate(ctx context.Context, address string) {
+	for pauses := (wait.Backoff{First: minPause, Longest: maxPause}); ; {
+		opened, err := r.stream(ctx, address, r.replication)
+		if hasSettled(opened) {
+			pauses.Reset()
+		}
+		if !pauses.Sleep(ctx) { // if the store has failed, the session ends meanwhile, and reports that
+			return
+		}
+		r.reportLoss(r.replication.clear())
+		if !opened.IsZero() {
+			r.transport.log.Warn("lost the stream of raft entries to a store, trying again",
+				zap.Uint64("store-id", r.storeID), zap.Error(err))
+		}
+	}
+}
+
+func hasSettled(opened time.Time) bool { return !opened.IsZero() && time.Since(opened) > settled }
 
 // stream sends the messages of a queue on a new connection, until an error ends the stream. It also returns
 // the time at which the stream was opened, or zero if it never was.
@@ -167,8 +189,7 @@ func (r *remote) pump(stream tikvpb.Tikv_BatchRaftClient, q *queue) error {
 	t := r.transport
 	for {
 		if q.takeLost() {
-			t.metrics.countUnreachable(r.storeID)
-			t.opts.Handler.Unreachable(r.storeID)
+			r.reportLoss(0) // Send has counted them
 		}
 		msgs := q.take(t.opts.Limits.FrameMessages, t.opts.Limits.FrameBytes)
 		if len(msgs) == 0 {

@@ -188,12 +188,16 @@ func TestHeartbeatsDoNotWaitForAppends(t *testing.T) {
 		for i := range uint64(8) {
 			one.Send(list(message(1, 2, 1, i, 1<<20)))
 		}
-		heartbeat := message(1, 2, 1, 0, 0)
-		heartbeat.Message = &eraftpb.Message{MsgType: eraftpb.MessageType_MsgHeartbeat, From: 10, To: 20, Term: 6}
-		one.Send(list(heartbeat))
+		one.Send(list(heartbeat(1, 2)))
 		eventually(t, func() bool { return len(heartbeats) == 1 }, "the heartbeat")
-		require.Equal(t, heartbeat, <-heartbeats)
+		require.Equal(t, heartbeat(1, 2), <-heartbeats)
 	})
+}
+
+func heartbeat(from, to uint64) *raft_serverpb.RaftMessage {
+	m := message(from, to, 1, 0, 0)
+	m.Message.MsgType, m.Message.Entries = eraftpb.MessageType_MsgHeartbeat, nil
+	return m
 }
 
 // deliverFunc is a Handler with another Deliver.
@@ -280,14 +284,21 @@ func TestSendFromMany(t *testing.T) {
 	})
 }
 
-// A message that is too large for any frame ends the session, and the logged reason is clear.
+// An append that is too large for any frame ends its stream, which is opened again. No heartbeat is lost.
 func TestTooLargeMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := new(directory)
 		one, two := start(t, d, 1, "127.0.0.1:0", func(o *Options) { o.Limits.QueueBytes = 1 << 30 }),
 			start(t, d, 2, "127.0.0.1:0")
 		one.Send(list(message(1, 2, 1, 1, rpc.MaxMessage)))
-		eventually(t, func() bool { return one.lost(2) > 0 }, "reported")
+		sent := 0
+		eventually(t, func() bool {
+			one.Send(list(heartbeat(1, 2)))
+			sent++
+			return one.lost(2) > 0
+		}, "reported")
+		eventually(t, func() bool { return len(two.messages()) == sent }, "all heartbeats")
+		require.Equal(t, 1, d.asked, "the session has not ended")
 		sendUntil(t, one, two, 2)
 	})
 }
