@@ -75,6 +75,12 @@ the exit code is 1 if an item fails.`,
 	return cmd
 }
 
+const (
+	noLeader = "no scheduler leads"
+	// electionTime is enough for the schedulers to replace a leader that has died.
+	electionTime = 3 * time.Second
+)
+
 // awaitHealth repeats the check while the scheduler cannot know whether the cluster is available. An
 // immediate failure would alarm scripts after each restart of a leading scheduler, although requests work.
 func (o *options) awaitHealth(cmd *cobra.Command) (api.Health, error) {
@@ -86,9 +92,11 @@ func (o *options) awaitHealth(cmd *cobra.Command) (api.Health, error) {
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	for first := true; ; first = false {
+	for first, began := true, time.Now(); ; first = false {
 		h, err := o.health(cmd)
-		if err != nil || h.Unconfirmed == 0 || h.Level == api.Unavailable {
+		known := h.Unconfirmed == 0 || h.Level == api.Unavailable
+		electing := h.Headline == noLeader && time.Since(began) < electionTime
+		if err != nil || known && !electing {
 			return h, err
 		}
 		if first && o.output != asJSON {
@@ -131,7 +139,7 @@ func (o *options) unled(err error) api.Health {
 			Level: h.Level, Text: h.Headline, Do: "start the schedulers, or name the address of one that runs: `--pd host:port`",
 		}}
 	case stderrors.As(err, &refused) && refused.Code == http.StatusServiceUnavailable:
-		h.Headline, h.Next = "no scheduler leads", "shoal ctl member"
+		h.Headline, h.Next = noLeader, "shoal ctl member"
 		h.Findings = []api.Finding{{
 			Level: h.Level, Text: h.Headline + ": there are no timestamps, and clients find no regions that they do not know",
 			Do: "start the schedulers that do not run: more than half of them are needed. `shoal ctl member` shows them",

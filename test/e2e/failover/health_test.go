@@ -25,6 +25,11 @@ func TestHealthRightAfterAFailover(t *testing.T) {
 		out, err := c.Command("ctl", "health").CombinedOutput()
 		return string(out), err
 	}
+	leader := leaderOf(t, c)
+	leader.Kill()
+	c.Run("ctl", "health") // during the election
+	leader.Start()
+
 	out, err := healthAfterKilling(0)
 	require.NoError(t, err, out)
 	out, err = healthAfterKilling(1)
