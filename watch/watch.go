@@ -257,7 +257,7 @@ func Open(ctx context.Context, schedulers []string, o Options) (*Watcher, error)
 	w := &Watcher{
 		options: o, barrier: "watch-" + o.ID, look: make(chan struct{}, 1), more: make(chan struct{}, 1),
 		cluster: cluster, named: make(map[uint64]*metapb.Peer), stores: make(map[uint64]*storeStream),
-		sorter: watchsort.Sorter{Memory: o.Memory, Backlog: o.Held},
+		sorter: watchsort.Sorter{Memory: o.Memory, Backlog: o.Held, Warn: o.Warn},
 	}
 	w.room, w.from = sync.NewCond(&w.mu), o.From > 0
 	if err := w.begin(ctx); err != nil {

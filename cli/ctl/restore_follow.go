@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -66,7 +67,7 @@ func (r *restores) followAsStandby(ctx context.Context, cmd *cobra.Command, urls
 }
 
 // standbyReports prints the steps of a follower or a promotion, the rows of a long round, and at most one
-// line about rounds in logEvery. end removes the progress bar.
+// line about rounds in logEvery, or after a warning. end removes the progress bar.
 func standbyReports(cmd *cobra.Command, quiet bool) (_ backup.Reports, end func()) {
 	var one sync.Mutex
 	var rows *progress // of the present round
@@ -83,7 +84,11 @@ func standbyReports(cmd *cobra.Command, quiet bool) (_ backup.Reports, end func(
 		end()
 		cmd.PrintErrln(form.Time(time.Now()), form.Printable(text))
 	}
-	r := backup.Reports{Step: say, Warn: func(text string) { say("warning: " + text) }}
+	var warned atomic.Bool // the next round shows that the cause has passed
+	r := backup.Reports{Step: say, Warn: func(text string) {
+		warned.Store(true)
+		say("warning: " + text)
+	}}
 	if quiet {
 		r.Step = func(string) {}
 	}
@@ -97,7 +102,7 @@ func standbyReports(cmd *cobra.Command, quiet bool) (_ backup.Reports, end func(
 	}
 	r.Round = func(p api.Progress) {
 		end()
-		if time.Now().After(due) {
+		if warned.Swap(false) || time.Now().After(due) {
 			due = time.Now().Add(logEvery)
 			r.Step("the standby has the source's state of " + form.TimeOf(p.Applied))
 		}

@@ -351,6 +351,38 @@ func TestAPromotionLosesNothingSilently(t *testing.T) {
 	require.NoError(t, json.Unmarshal([]byte(ctl(t, "promote", "--without-bucket", "-o", "json")), &done))
 	require.Equal(t, []backup.InheritedConsumer{{Name: "billing"}}, done.Consumers)
 	require.ErrorIs(t, openDB(t, s.standby).Ack(t.Context(), batch), shoal.ErrFenced)
+
+	lost := func() []backup.InheritedConsumer {
+		require.NoError(t, json.Unmarshal([]byte(ctl(t, "promote", "-o", "json")), &done))
+		return done.Consumers
+	}
+	require.Equal(t, []backup.InheritedConsumer{{Name: "billing"}}, lost(), "a later run names it again")
+	ctl(t, "consumer", "delete", "billing")
+	for _, err := range openDB(t, s.standby).Watch(t.Context(), shoal.Prefix("outbox/"), 0, shoal.Named("billing")) {
+		require.NoError(t, err)
+		break
+	}
+	require.Empty(t, lost(), "the name has a new start")
+}
+
+// The follower has read commits that a copy of the bucket lacks. Only its unfinished round shows that.
+func TestAPromotionNoticesALogThatEndsBeforeAnUnfinishedRound(t *testing.T) {
+	s := newSites(t, "kv put --txn a 1")
+	_, stop := inBackground(t, "restore", s.place, "--follow")
+	s.awaitStandby()
+	stop()
+	s.atSource("kv put b 2")
+	s.awaitLog()
+	outdated := t.TempDir()
+	require.NoError(t, os.CopyFS(filepath.Join(outdated, filepath.Base(s.generation)), os.DirFS(s.generation)))
+	s.atSource("kv put c 3")
+	s.interruptRound()
+
+	for range 2 { // the first attempt must keep the evidence
+		fail(t, "has already read", "promote", outdated)
+	}
+	ctl(t, "promote")
+	s.requireEqual()
 }
 
 // The log of the standby's generation ends without a fault. Only the damaged next one has the last commit.
@@ -378,12 +410,16 @@ func TestTheFollowerContinuesAfterAFailedPromotion(t *testing.T) {
 	s := newSites(t, "kv put --txn a 1")
 	outdated := t.TempDir()
 	require.NoError(t, os.CopyFS(filepath.Join(outdated, filepath.Base(s.generation)), os.DirFS(s.generation)))
-	inBackground(t, "restore", s.place, "--follow")
+	said, _ := inBackground(t, "restore", s.place, "--follow")
 	s.awaitStandby()
 
 	fail(t, "the standby is not promoted", "promote", outdated)
 	s.atSource("kv put b 2")
 	s.awaitStandby()
+	eventually(t, "the follower's last line is no warning", func() bool {
+		lines := strings.Split(strings.TrimSpace(said.String()), "\n")
+		return !strings.Contains(lines[len(lines)-1], "warning")
+	})
 	require.Equal(t, api.Following, s.fence().State)
 	ctl(t, "promote")
 	s.requireEqual()

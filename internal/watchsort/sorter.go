@@ -28,6 +28,8 @@ func (c *Change) Size() int { return len(c.Key) + len(c.Value) + len(c.Old) + 12
 // ErrLimit means that the changes need more than Sorter.Memory.
 var ErrLimit = errors.NewNoStackError("the changes that wait to be sorted exceed the memory")
 
+var errNoRoom = errors.NewNoStackError("it is missing, too full, or not on a disk")
+
 // Sorter holds changes back until the resolved timestamp has reached them. The caller must close it.
 //
 // Stores send past changes in the order of their keys, so a watcher that is far behind receives its whole
@@ -38,6 +40,8 @@ type Sorter struct {
 	// Memory limits Bytes. With Backlog, it limits only the size of one commit.
 	Memory  int
 	Backlog bool
+	// Warn learns why the backlog does not go to a file. It may be nil.
+	Warn func(text string)
 	// Bytes is the size of the changes that wait in memory.
 	Bytes int
 
@@ -169,9 +173,16 @@ func (s *Sorter) shrink() {
 	if ready > 0 {
 		all = append(s.ready, all...)
 	}
-	if s.files.Len() < maxFiles && spill.HasRoom(s.Bytes) && s.files.Add(records(all)) == nil {
+	err := errNoRoom
+	if s.files.Len() < maxFiles && spill.HasRoom(s.Bytes) {
+		err = s.files.Add(records(all))
+	}
+	if err == nil {
 		s.later, s.ready, s.Bytes = nil, nil, 0
 		return
+	}
+	if s.Warn != nil && s.horizon == 0 {
+		s.Warn("a consumer reads its backlog several times, because TMPDIR cannot hold it: " + err.Error())
 	}
 	n := 0
 	for s.Bytes = 0; n < len(all) && s.Bytes <= s.Memory/2; {

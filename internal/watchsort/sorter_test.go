@@ -114,3 +114,22 @@ func TestAHugeCommit(t *testing.T) {
 		require.EqualValues(t, 1, until)
 	})
 }
+
+func TestASorterWithoutRoomWarnsOnce(t *testing.T) {
+	places(t, func(t *testing.T, room bool) {
+		var warnings []string
+		s := Sorter{Memory: 1000, Backlog: true, Warn: func(text string) { warnings = append(warnings, text) }}
+		defer s.Close()
+		for ts := uint64(100); ts > 0; ts-- {
+			s.Add(Change{CommitTS: ts})
+			_, _, err := s.Release(0)
+			require.NoError(t, err)
+		}
+		if room {
+			require.Empty(t, warnings)
+			return
+		}
+		require.Len(t, warnings, 1)
+		require.Contains(t, warnings[0], "TMPDIR")
+	})
+}

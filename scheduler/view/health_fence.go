@@ -47,7 +47,7 @@ func (e *examination) fence(v View) {
 		e.find(api.Waits, time.Time{}, next, look, "the standby's follower reports an error")
 	case f.Progress.Applied > 0 && seconds(f.LagSeconds) > maxLogLag:
 		e.find(api.Waits, now.Add(-seconds(f.LagSeconds)), next,
-			"run `shoal ctl health` at the source, which shows whether its log advances; if the source is lost, `shoal ctl promote`",
+			"check the health of the source, which shows whether its log advances; if the source is lost, `shoal ctl promote`",
 			"the standby is behind")
 	}
 }

@@ -33,7 +33,8 @@ type Promotion struct {
 	Moment uint64 `json:"moment"`
 	// Reverted is set if this run has reverted an unfinished round.
 	Reverted bool `json:"reverted"`
-	// Consumers cannot continue, because their positions are timestamps of the source.
+	// Consumers cannot continue, because their positions are timestamps of the source. A later run lists
+	// those that have not been deleted since.
 	Consumers []InheritedConsumer `json:"lost_consumers"`
 }
 
@@ -74,7 +75,7 @@ func Promote(ctx context.Context, c *Cluster, o PromoteOptions) (Promotion, erro
 		err = c.openFence(ctx, api.ChangeFence{To: api.Promoted, Epoch: p.record.Epoch})
 	}
 	done := Promotion{Source: p.record.Source.Cluster, Moment: p.record.Progress.Applied, Reverted: p.reverted}
-	if err == nil && f.State != api.Promoted { // later, the names may belong to new consumers
+	if err == nil {
 		done.Consumers = p.inheritedConsumers(ctx)
 	}
 	return done, err
@@ -164,7 +165,7 @@ func (p *promoting) awaitMoment(ctx context.Context) error {
 
 func (p *promoting) checkReached() error {
 	if applied := p.record.Progress.Applied; applied < p.atLeast {
-		return errors.Errorf("the standby has the source's state of %s, and not yet that of %s: `shoal ctl health` at the source "+
+		return errors.Errorf("the standby has the source's state of %s, and not yet that of %s: the health of the source "+
 			"shows whether its log advances", form.TimeOf(applied), form.TimeOf(p.atLeast))
 	}
 	return nil
@@ -197,6 +198,7 @@ func (p *promoting) replayRest(ctx context.Context) error {
 	if err := p.from.list(ctx); err != nil {
 		return err
 	}
+	p.atLeast = max(p.atLeast, p.record.Progress.Target) // a full backup may end before it
 	for {
 		r, err := p.from.next(ctx, &p.record.Progress, true)
 		if err != nil {
@@ -234,11 +236,12 @@ func (p *promoting) checkNothingIsLeft(ctx context.Context) error {
 	return nil
 }
 
-// inheritedConsumers returns the consumers of the source. It omits the keyspaces that cannot be read, such as
-// disabled ones.
+// inheritedConsumers returns the consumers of the source: those that have a position, but have never reported
+// to this cluster's scheduler. It omits the keyspaces that cannot be read, such as disabled ones.
 func (p *promoting) inheritedConsumers(ctx context.Context) []InheritedConsumer {
 	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
 	defer cancel()
+	own, _ := p.pd.Consumers(ctx, "") // after an error, the list is too long rather than too short
 	found := []InheritedConsumer{}
 	for _, keyspace := range append(slices.Sorted(maps.Keys(p.record.Progress.Keyspaces)), "") {
 		client, err := p.openKeys(ctx, keyspace)
@@ -248,7 +251,9 @@ func (p *promoting) inheritedConsumers(ctx context.Context) []InheritedConsumer 
 		names, _ := client.ConsumerNames(ctx)
 		client.Close(ctx)
 		for _, name := range names {
-			found = append(found, InheritedConsumer{keyspace, name})
+			if !slices.ContainsFunc(own, func(c api.Consumer) bool { return c.Keyspace == keyspace && c.Name == name }) {
+				found = append(found, InheritedConsumer{keyspace, name})
+			}
 		}
 	}
 	return found

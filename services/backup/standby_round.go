@@ -20,16 +20,11 @@ import (
 )
 
 // A round saves its target, writes ordinary transactions, and saves the new state with a timestamp from after
-// its last commit. An interrupted round needs no revert if the next one goes at least as far, because that
-// round writes all of its keys again.
+// its last commit. An interrupted round needs no revert, because the next one goes at least as far, or
+// compares all keys, and so writes all of its keys again.
 
 // apply performs a round.
 func (s *standby) apply(ctx context.Context, next round) error {
-	if !next.full && s.record.Progress.Target > next.until {
-		if err := s.revertRound(ctx); err != nil {
-			return err
-		}
-	}
 	r := s.newRestoring(next.from.Backup)
 	s.rawKeys = s.checkRawKeys(next.from.Backup)
 	if err := s.planKeyspaces(ctx, r, next); err != nil {

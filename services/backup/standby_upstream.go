@@ -116,6 +116,9 @@ func (u *upstream) next(ctx context.Context, p *api.Progress, last bool) (r roun
 
 // nextOfLogs looks at the logs that begin at or before the standby's state, the newest first. Logs overlap,
 // so the standby passes from one to the next without a full backup.
+//
+// A log that ends before the target of an unfinished round is of no use. A shorter round would leave some of
+// that round's keys behind, and would erase the only evidence that the source has had later commits.
 func (u *upstream) nextOfLogs(ctx context.Context, p *api.Progress, last bool) (r round, _ error) {
 	logs := where(u.Generations, func(g *Generation) bool { return g.Timestamp <= p.Applied && (g.Checked || g.logged) })
 	continues := false
@@ -124,20 +127,23 @@ func (u *upstream) nextOfLogs(ctx context.Context, p *api.Progress, last bool) (
 		if err != nil {
 			return r, err
 		}
-		if until > max(r.until, p.Applied) {
+		if until > max(r.until, p.Applied) && until >= p.Target {
 			r.from, r.until = g, until
 		}
 		why := g.whyLogStops()
 		if r.obstacle == "" {
 			r.obstacle = why
 		}
-		if continues = continues || why == "" && g.Until >= p.Applied; continues && !last {
+		if continues = continues || why == "" && g.Until >= p.Target; continues && !last {
 			break
 		}
 	}
 	switch {
 	case continues || r.from != nil:
 		r.obstacle = ""
+	case r.obstacle == "" && p.Unfinished():
+		r.obstacle = fmt.Sprintf("%s lacks changes up to %s that the standby has already read: it has lost its last files, "+
+			"or is an outdated copy", u.place, form.TimeOf(p.Target))
 	case r.obstacle == "":
 		r.obstacle = fmt.Sprintf("%s has no log with the changes after %s", u.place, form.TimeOf(p.Applied))
 	}

@@ -145,7 +145,7 @@ func (f *feed) fill(ctx context.Context, g *Gateway, opened func()) error {
 		Warn: func(text string) { g.log.Warn("a change feed is disturbed", zap.String("reason", text)) },
 	}
 	o.TLS.CA, o.TLS.Cert, o.TLS.Key = g.options.Files.CA, g.options.Files.Cert, g.options.Files.Key
-	o.ClusterID = f.name.cluster
+	o.ClusterID, f.pending.Warn = f.name.cluster, o.Warn
 	w, err := watch.Open(ctx, g.cluster.Addresses(), o)
 	if err != nil {
 		return err
