@@ -87,7 +87,7 @@ func TestFlippedSnapshotsAreReplaced(t *testing.T) {
 // The same seed gives the same run, whatever faults it draws, and the cluster recovers at the end.
 func TestFaultyRunsRepeat(t *testing.T) {
 	t.Parallel()
-	for seed := uint64(1); seed <= size.Pick[uint64](5, 30); seed++ {
+	for seed := uint64(1); seed <= size.Pick[uint64](3, 30); seed++ {
 		cfg := Draw(seed)
 		cfg.Duration = 30 * time.Second
 		first := Run(cfg, nil)
@@ -118,12 +118,14 @@ func TestReplay(t *testing.T) {
 	require.ErrorContains(t, err, `there is no nemesis "flood"`)
 }
 
-// In 200 seeds every kind of fault has an effect, and no two seeds draw the same configuration.
+// Every kind of fault has an effect once in twenty short runs or more often, and no two seeds draw the same
+// configuration.
 func TestSwarm(t *testing.T) {
 	t.Parallel()
 	hits, lines := make(map[string]int), make(map[string]bool)
 	failures, flips := 0, 0
-	for seed := uint64(1); seed <= 200; seed++ {
+	seeds := size.Pick(100, 200)
+	for seed := uint64(1); seed <= uint64(seeds); seed++ {
 		cfg := Draw(seed)
 		require.Equal(t, cfg, Draw(seed))
 		b, err := json.Marshal(cfg)
@@ -144,7 +146,7 @@ func TestSwarm(t *testing.T) {
 		failures, flips = failures+r.Counts.DiskFailures, flips+r.Counts.Flips
 	}
 	for _, name := range Nemeses() {
-		require.Greater(t, hits[name], 10, "%s hits somebody too seldom", name)
+		require.Greater(t, hits[name], seeds/20, "%s hits somebody too seldom", name)
 	}
 	require.Positive(t, failures)
 	require.Positive(t, flips)

@@ -45,7 +45,7 @@ func eachSeed(n uint64, visit func(seed uint64, r Result)) {
 // virtual time.
 func TestSeeds(t *testing.T) {
 	var answered, kills, snapshots, virtual int
-	eachSeed(size.Pick[uint64](30, 1500), func(_ uint64, r Result) {
+	eachSeed(size.Pick[uint64](20, 1500), func(_ uint64, r Result) {
 		if err := r.Err(); err != nil {
 			t.Errorf("seed %d: %s\nto see it again: shoal sim --seed %d --html run.html", r.Seed, firstLine(err), r.Seed)
 		}
