@@ -25,10 +25,6 @@ func (c *Config) settings() settings {
 	return settings{c.Tick, m.ElectionTicks, m.HeartbeatTicks, m.LeaseDuration}
 }
 
-// longestElection limits the election timeouts that stores draw. A peer that was removed without learning it
-// asks other stores after ten election timeouts, and this must fit into the time for recovery.
-const longestElection = 5 * time.Second
-
 // apply sets the settings in a machine's configuration. Other durations that are counted in ticks stay the
 // same.
 func (s settings) apply(m *machine.Config, tick time.Duration) {
@@ -38,7 +34,8 @@ func (s settings) apply(m *machine.Config, tick time.Duration) {
 }
 
 // drawSettings draws a starting store's settings: its last ones, or new ones. Election timeouts differ at
-// most by a factor of two, because otherwise a leader's heartbeats could arrive too late for its followers.
+// most by a factor of two, as the manual demands. Otherwise the liveness messages of the slowest store would
+// arrive too late for the others, which would never give it a leader.
 func (s *store) drawSettings() {
 	if s.lives == 1 {
 		s.settings = s.c.cfg.settings()
@@ -48,12 +45,12 @@ func (s *store) drawSettings() {
 		return
 	}
 	s.settings = s.c.cfg.settings()
-	if rng.IntN(3) > 0 {
+	shorterTick, moreTicks := rng.IntN(3) > 0, rng.IntN(3) == 0
+	if shorterTick {
 		s.settings.tick /= 2
 	}
-	if longer := 2 * s.settings.electionTicks; rng.IntN(3) == 0 &&
-		time.Duration(longer)*s.settings.tick <= longestElection {
-		s.settings.electionTicks = longer
+	if shorterTick && moreTicks {
+		s.settings.electionTicks *= 2
 	}
 	s.settings.lease = pick(rng, 0, anyLease, anyLease, anyLease)
 }
