@@ -221,8 +221,9 @@ func (r *Raft) recordHeartbeatResponse(m eraftpb.Message, pr *Progress) {
 
 // resend sends an append to a follower that lags, because earlier ones may have been lost.
 //
-// An unanswered probe may also be still on its way, because heartbeats can overtake appends. So it is repeated
-// without its entries. Otherwise each heartbeat would add another copy of them to a link that is already slow.
+// An unanswered probe may also be still on its way, because heartbeats can overtake appends. So it is
+// repeated without its entries. Otherwise each heartbeat would add another copy of them to a link that is
+// already slow.
 func (r *Raft) resend(to uint64, pr *Progress) {
 	unanswered := pr.probing
 	pr.probing = false

@@ -44,8 +44,8 @@ func workOf(t *testing.T, page string) work {
 // the other on one store, so their work does not depend on timing. `make measure NAME=counts` also shows the
 // work that does.
 //
-// Keys that happen to share a latch make each other search the engine, and the latches' hash has a random seed.
-// That only adds work, so the limits apply to the best of several batches.
+// Keys that happen to share a latch make each other search the engine, and the latches' hash has a random
+// seed. That only adds work, so the limits apply to the best of several batches.
 func TestTheWorkOfAnOperation(t *testing.T) {
 	c := shoaltest.Start(t, shoaltest.Stores(1), shoaltest.OnDisk())
 	ctx := t.Context()
