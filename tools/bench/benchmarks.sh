@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Measures the loads of docs/reference/benchmarks.md, with the systems in turns, and prints their medians. It appends
 # each run to a file. `make measure NAME=benchmarks` sets WRITE_PAGE, with which the latest runs of each row in that
-# file replace the figures of the page and of the README.
+# file replace the figures of the page.
 #
 #   --only LOADS     a regular expression for whole names of loads: bank, get, scan, ten-keys, add, large-bank,
 #                    bank-2ms, bank-60ms, lock, raw, aged-scan, aged-reverse, aged-1000, get-2ms, large-get, large-list,

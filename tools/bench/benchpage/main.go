@@ -1,5 +1,5 @@
 // Command benchpage prints the medians of the runs that tools/bench/benchmarks.sh has recorded. With -write,
-// it also replaces the figures in docs/reference/benchmarks.md and in the README, and draws the chart.
+// it also replaces the figures in docs/reference/benchmarks.md, and draws the chart.
 package main
 
 import (
@@ -13,9 +13,8 @@ import (
 )
 
 const (
-	pageFile   = "docs/reference/benchmarks.md"
-	chartFile  = "docs/reference/benchmarks.svg"
-	readmeFile = "README.md"
+	pageFile  = "docs/reference/benchmarks.md"
+	chartFile = "docs/reference/benchmarks.svg"
 )
 
 func main() {
@@ -39,16 +38,15 @@ func main() {
 }
 
 func writeManual(root string, all results) error {
-	for _, part := range []struct{ file, name, text string }{
-		{pageFile, "runs", all.method()},
-		{pageFile, "regions", all.table(manyRegions, cpuColumn)},
-		{pageFile, "postgresql", all.table(besidePostgreSQL, cpuColumn)},
-		{pageFile, "reads", all.table(reads, cpuColumn)},
-		{pageFile, "network", all.table(withNetwork, roundTripColumn)},
-		{pageFile, "etcd", all.table(besideEtcd, cpuColumn)},
-		{readmeFile, "speed", all.readmeTable()},
+	for _, part := range []struct{ name, text string }{
+		{"runs", all.method()},
+		{"regions", all.table(manyRegions, cpuColumn)},
+		{"postgresql", all.table(besidePostgreSQL, cpuColumn)},
+		{"reads", all.table(reads, cpuColumn)},
+		{"network", all.table(withNetwork, roundTripColumn)},
+		{"etcd", all.table(besideEtcd, cpuColumn)},
 	} {
-		if err := rewrite(filepath.Join(root, part.file), part.name, part.text); err != nil {
+		if err := rewrite(filepath.Join(root, pageFile), part.name, part.text); err != nil {
 			return err
 		}
 	}

@@ -20,7 +20,7 @@ const recorded = `
 {"load": "get", "system": "shoal", "began": 2, "seconds": 10, "clients": 64, "rate": 30000}
 {"load": "raw-put", "system": "baseline", "began": 2, "seconds": 3, "clients": 64, "rate": 12345}`
 
-// The test writes copies of the real pages, so it also fails if one of them has lost its markers.
+// The test writes a copy of the real page, so it also fails if that has lost its markers.
 func TestTheManualGetsTheMediansOfTheLatestRuns(t *testing.T) {
 	root := t.TempDir()
 	read := func(name string) string {
@@ -29,11 +29,9 @@ func TestTheManualGetsTheMediansOfTheLatestRuns(t *testing.T) {
 		return string(text)
 	}
 	require.NoError(t, os.MkdirAll(filepath.Join(root, filepath.Dir(pageFile)), 0o700))
-	for _, name := range []string{pageFile, readmeFile} {
-		text, err := os.ReadFile(filepath.Join("../../..", name))
-		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(filepath.Join(root, name), text, 0o600))
-	}
+	text, err := os.ReadFile(filepath.Join("../../..", pageFile))
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(filepath.Join(root, pageFile), text, 0o600))
 	require.NoError(t, os.WriteFile(filepath.Join(root, "results"), []byte(recorded), 0o600))
 	all, err := readResults(filepath.Join(root, "results"))
 	require.NoError(t, err)
@@ -45,7 +43,6 @@ func TestTheManualGetsTheMediansOfTheLatestRuns(t *testing.T) {
 	require.Contains(t, page, "median of 1 to 3 runs of 10 s, with 64 concurrent clients")
 	require.NotContains(t, page, "12,345")
 	require.Contains(t, all.summary(), "12,345")
-	require.Contains(t, read(readmeFile), "| client-go, defaults | 500 | PostgreSQL | 0.25 |")
 	chart := read(chartFile)
 	require.NoError(t, xml.Unmarshal([]byte(chart), new(struct{})))
 	require.Contains(t, chart, ">0.25</text>")

@@ -37,18 +37,6 @@ func (all results) table(rows []row, last column) string {
 	return b.String()
 }
 
-func (all results) readmeTable() string {
-	var b strings.Builder
-	b.WriteString("| load | client and options | per second | compared with | ratio |\n|---|---|--:|---|--:|\n")
-	for _, r := range allRows {
-		if r.inReadme {
-			fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", r.title, clientNames[r.System],
-				perSecond(all.of(r.subject).median(rate)), peerNames[r.peer.System], decimal(all.ratio(r), 2))
-		}
-	}
-	return b.String() + "\n" + all.method()
-}
-
 // method states how many runs the figures rest on, so that a short trial cannot pass for a full measurement.
 func (all results) method() string {
 	var runs, seconds, clients []float64
