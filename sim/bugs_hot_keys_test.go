@@ -36,6 +36,10 @@ var hotKeyBugs = []bug{
 		old: "	k.cache.drop(t)\n", broken: "",
 	},
 	{
+		name: "cache-keeps-a-read-beside-a-write", pitfall: "T24", file: "kv/request/record_cache.go",
+		old: `ok && slot.written <= t.recalled.writes {`, broken: `ok {`,
+	},
+	{
 		name: "inherited-lock-always-counts", pitfall: "T25", file: "kv/txn/mvcc/reader.go",
 		old: `	if !inherited {`, broken: `	if !inherited || l != nil {`,
 	},

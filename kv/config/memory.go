@@ -79,7 +79,7 @@ func (c *Config) MemTables() (raftLog, state Size) {
 }
 
 // TxnCache returns the memory for the locks and newest versions that leaders keep beside the engine.
-func (c *Config) TxnCache() Size { return min(c.besideCache()/32, 32*MiB) }
+func (c *Config) TxnCache() Size { return min(c.besideCache()/32, 64*MiB) }
 
 // NewestCache returns the memory for the newest changes of the keys that scans read.
 func (c *Config) NewestCache() Size { return min(c.besideCache()/32, 64*MiB) }
@@ -94,7 +94,7 @@ func (c *Config) LocksInMemory() Size {
 	if !c.PessimisticTxn.InMemory {
 		return 0
 	}
-	return c.TxnCache() / 4
+	return min(c.besideCache()/128, 8*MiB)
 }
 
 // HighWater returns the memory in use above which the store rejects requests. The memory between it and the

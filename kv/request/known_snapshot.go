@@ -23,6 +23,10 @@ type recollection struct {
 	// cached are the cache's entries for the task's keys. few is their memory, which saves an allocation.
 	cached []*cached
 	few    [4]*cached
+	// keepsFound is set if the records that the task finds may enter the cache. writes and generation are the
+	// cache's counters.
+	keepsFound         bool
+	writes, generation uint64
 	// held are the locks in memory that the task may need.
 	held []*memoryLock
 }
@@ -37,7 +41,7 @@ func (t *Task) validIn(snap storage.Snapshot) knownSnapshot {
 		unlocked:  r.unlocked != nil && r.unlocked.leadership == now.leadership,
 		unchanged: r.unchanged != nil && r.unchanged.leadership == now.leadership,
 		listed:    r.listed != nil && r.listed.leadership == now.leadership, noted: r.noted,
-		recalled: r.cached, held: t.heldLocks(),
+		recalled: r.cached, held: t.heldLocks(), keepsFound: r.keepsFound,
 	}
 }
 
@@ -57,10 +61,13 @@ type knownSnapshot struct {
 	closed bool
 	// latched is set if the command's keys cannot change while it runs.
 	latched bool
-	// recalled are entries of the cache (write_cache.go), and held the locks in memory, in the order of their
+	// recalled are entries of the cache (record_cache.go), and held the locks in memory, in the order of their
 	// keys (memory_locks.go).
 	recalled []*cached
 	held     []*memoryLock
+	// found are the newest records that the command has read from the engine, if keepsFound is set.
+	keepsFound bool
+	found      []*cached
 	// ended is nil outside of a batch. It is indexed by the encoded key (batch.go).
 	ended map[string]*Ended
 }
@@ -99,6 +106,19 @@ func (s *knownSnapshot) NewestRecord(key []byte) (record []byte, commitTS uint64
 	}
 	storage.CountRead(s.Snapshot, key, len(key)+len(e.value))
 	return e.value, e.commitTS
+}
+
+// Wants implements mvcc.Memory.
+func (s *knownSnapshot) Wants(key []byte) bool { return s.keepsFound && s.find(key, true) == nil }
+
+// Found implements mvcc.Memory.
+func (s *knownSnapshot) Found(key, record []byte, w *keys.Write, commitTS uint64) {
+	if !isWholeChange(w) || len(key)+len(record) > maxCached {
+		return
+	}
+	both := slices.Concat(key, record)
+	key, record = both[:len(key):len(key)], both[len(key):]
+	s.found = append(s.found, &cached{origin: s.origin, key: key, value: record, commitTS: commitTS})
 }
 
 // LockInMemory implements mvcc.Memory.

@@ -16,7 +16,7 @@ import (
 //   - Can one of a command's keys be locked? If not, the command does not search for locks. lock_index.go
 //   - Can one of its keys have a record that is newer than the start of its transaction? If not, a prewrite
 //     does not search for records. recent_records.go
-//   - What are the lock and the newest record of a key that it has written? write_cache.go
+//   - What are the lock and the newest record of a key that it has written or read? record_cache.go
 //   - Which pessimistic locks has it granted without a write? memory_locks.go
 //
 // None of this is stored: a new leader begins with a timestamp that is above everything that earlier leaders
@@ -40,7 +40,7 @@ type leaderMemory struct {
 	asyncCommits
 	lockIndex
 	recent  recentRecords
-	cache   writeCache
+	cache   recordCache
 	locks   memoryLocks
 	latches *latch.Table
 	// decoded is the memory of userKey's result.
@@ -76,7 +76,7 @@ func (k *leaderMemory) userKey(encoded []byte) (user []byte, ok bool) {
 // and chooses are those of order.
 func (k *leaderMemory) enter(t *Task, issued uint64, chooses bool) (ready bool) {
 	t.recalled.unlocked, t.index.findsLocks, t.recalled.cached = nil, false, nil
-	t.recalled.listed, t.recalled.noted = nil, nil
+	t.recalled.listed, t.recalled.noted, t.recalled.keepsFound = nil, nil, false
 	if t.Latched() {
 		t.index.counted, t.index.notedSince = true, k.began
 		k.latched++
@@ -95,7 +95,7 @@ func (k *leaderMemory) enter(t *Task, issued uint64, chooses bool) (ready bool) 
 	return true
 }
 
-// knownUsers returns the user keys that the task may look up in the lock index and the write cache before it
+// knownUsers returns the user keys that the task may look up in the lock index and the record cache before it
 // takes its snapshot. A task that a follower may serve has none: the leader's writes pass no follower's
 // executor, so its memory would miss them within one term.
 func (t *Task) knownUsers() [][]byte {
@@ -114,6 +114,7 @@ func (t *Task) knownUsers() [][]byte {
 // had to choose a commit timestamp, and may not do so yet (leadership.go).
 func (k *leaderMemory) executed(t *Task) (synced bool) {
 	k.learn(t)
+	k.keepFound(t)
 	if t.optimistic() {
 		k.endOptimistic(t)
 	}
@@ -160,10 +161,7 @@ func (k *leaderMemory) leave(t *Task) (ready []*Task) {
 		k.latched--
 		k.left(t)
 	}
-	if t.write.bypasses {
-		t.write.bypasses = false
-		k.cache.endBypass()
-	}
+	k.cache.endWrite(t)
 	ready = k.end(t)
 	for _, reader := range ready { // under load, most scans of an open range wait for some write
 		k.listLocks(reader)

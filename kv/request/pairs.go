@@ -15,8 +15,8 @@ type Pairs struct {
 
 const maxChunkPairs, maxChunkBytes = 256, 32 << 10
 
-// Expect makes the first chunks large enough for a scan with a limit of rows. A large limit says little about
-// the number of rows, so it counts as FewKeys.
+// Expect makes the first chunks large enough for an answer with a limit of rows. A large limit says little
+// about the number of rows, so it counts as FewKeys.
 func (p *Pairs) Expect(rows int) { p.expected = min(rows, FewKeys) }
 
 // Add appends a pair. It keeps key and value.

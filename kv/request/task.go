@@ -123,9 +123,10 @@ type writing struct {
 	inMemory bool
 	// newest is set if the written records are the newest ones of their keys.
 	newest bool
-	// bypasses is set if the writes delete a range. generation is that of the cache at the proposal.
-	bypasses   bool
-	generation uint64
+	// bypasses is set if the writes delete a range, and records if they change records under latches. generation
+	// is that of the cache at the proposal.
+	bypasses, records bool
+	generation        uint64
 	// handover is set if another task waits to take the lock of one of this task's keys.
 	handover *handover
 }

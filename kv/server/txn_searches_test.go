@@ -32,7 +32,7 @@ func (s searchedSnapshot) NewIterator(cf engine.CF, opts engine.IterOptions) (en
 	return s.Snapshot.NewIterator(cf, opts)
 }
 
-// cachingServer is a server with a write cache, which counts its searches in the engine.
+// cachingServer is a server with a record cache, which counts its searches in the engine.
 type cachingServer struct {
 	t        *testing.T
 	conn     *grpc.ClientConn

@@ -28,7 +28,7 @@ func TestDeliberateBugsOfValidations(t *testing.T) {
 		Old: "o.wanted > x.issued+1 && !answer.serves(t) {", Broken: "false {",
 	})
 	bugs.Catch(t, "TestTheCacheHasTheLastRecordOfABatch", bugs.Bug{
-		Name: "an overwritten record of a batch is cached", File: "../request/write_cache.go",
+		Name: "an overwritten record of a batch is cached", File: "../request/record_cache.go",
 		Old: "key == nil && t.batch != nil", Broken: "false",
 	})
 	bugs.Catch(t, "TestFailingMembersOfABatch", bugs.Bug{

@@ -83,6 +83,7 @@ func (c kvBatchGet) awaited(pairs []*kvrpcpb.KvPair) (key []byte) {
 
 func (c kvBatchGet) read(ctx context.Context, snap storage.Snapshot, v *view) ([]*kvrpcpb.KvPair, error) {
 	page, get := kvPairs{limits: &c.Limits}, v.get
+	page.Expect(len(c.req.Keys))
 	if c.req.Context.GetTxnSource()&atomicpb.LastChanges != 0 {
 		gaps, err := readGaps(snap)
 		if err != nil {

@@ -61,6 +61,10 @@ type cursor interface {
 type Memory interface {
 	// NewestRecord returns the newest record of a key, or nil if that is not known.
 	NewestRecord(key []byte) (record []byte, commitTS uint64)
+	// Wants reports whether the newest record of a key should be passed to Found.
+	Wants(key []byte) bool
+	// Found receives a key's newest record in the snapshot, stored and decoded. It copies what it keeps.
+	Found(key, record []byte, w *keys.Write, commitTS uint64)
 	// LockInMemory returns a pessimistic lock that is not stored, or nil. It is inherited if it was taken in
 	// another term or version of the region, so that the key may have changed since.
 	LockInMemory(key []byte) (l *keys.Lock, inherited bool)
@@ -136,6 +140,23 @@ func (r *Reader) Newest(key []byte, ts uint64) (*Record, error) {
 			w, err := keys.DecodeWrite(record)
 			return &Record{Write: w, CommitTS: commitTS}, err
 		}
+		if r.memory.Wants(key) {
+			return r.searchAndShare(key, ts)
+		}
+	}
+	return r.search(key, ts)
+}
+
+// searchAndShare is search, and passes the key's newest record to the memory. It begins at that record, which
+// nearly always is the result too.
+func (r *Reader) searchAndShare(key []byte, ts uint64) (*Record, error) {
+	rec, err := r.search(key, keys.MaxTimestamp)
+	if err != nil || rec == nil {
+		return nil, err
+	}
+	r.memory.Found(key, r.records.Value(), &rec.Write, rec.CommitTS)
+	if rec.CommitTS <= ts {
+		return rec, nil
 	}
 	return r.search(key, ts)
 }

@@ -2,6 +2,7 @@ package request
 
 import (
 	"bytes"
+	"math"
 	"slices"
 
 	"github.com/shoal-kv/shoal/kv/engine"
@@ -11,7 +12,7 @@ import (
 
 // A commit searches for the lock that this store has just written, and most reads search for the newest
 // version of a key. So for each latch, a leader keeps the lock that it applied last, and the newest commit
-// records of the last two keys. Keys with the same latch slot replace each other's entries, so the cache
+// records of the last two keys that were written or read. Keys with the same latch slot replace each other's entries, so the cache
 // needs no LRU list. A command that misses the cache searches the engine.
 //
 // T24: an entry is dropped before a write of its key and column family is proposed under its latch, and is
@@ -24,9 +25,14 @@ import (
 // record from the same moment. Consider a commit that is applied between the entries and the snapshot: the
 // cached record is the previous one, and the snapshot has no lock that would warn the reader.
 //
+// A reader adds the records that it has found in the engine (keepFound). Its snapshot may lack a write that
+// was in progress, or began later. That write has dropped the key's entry already, so the reader's record would
+// stay in the cache although it is no longer the newest one. So each slot notes when its last write ended, and
+// a reader adds nothing to a slot that was written since it took its entries.
+//
 // Bulk loads and deleted ranges change keys without their latches, and empty the cache (Executor.Bypass).
-type writeCache struct {
-	// slots is indexed by latch slot. It is nil until the first entry.
+type recordCache struct {
+	// slots is indexed by latch slot. It is nil without a limit.
 	slots []cacheSlot
 	// size is the memory of the entries in bytes, and limit its maximum. hand is the next slot to evict.
 	size, limit, hand int
@@ -34,6 +40,8 @@ type writeCache struct {
 	// that have ended.
 	bypasses   int
 	generation uint64
+	// writes counts the ended writes of records.
+	writes uint64
 }
 
 type cacheSlot struct {
@@ -41,7 +49,11 @@ type cacheSlot struct {
 	// records are of different keys, the later one first. With only one, two busy keys of a slot would always
 	// evict each other.
 	records [2]*cached
+	// written is recordCache.writes after the last write of records under this latch, or beingWritten.
+	written uint64
 }
+
+const beingWritten = math.MaxUint64
 
 // cached is a stored lock, or the newest record of a key. It is immutable, so tasks read it without the
 // executor.
@@ -53,7 +65,7 @@ type cached struct {
 	commitTS   uint64
 }
 
-// origin is the leadership under which a lock or a record was written.
+// origin is the leadership under which a lock or a record was written or read.
 type origin struct {
 	regionID uint64
 	leadership
@@ -75,7 +87,11 @@ func (e *cached) size() int {
 
 // SetCacheSize limits the memory for locks and newest versions, in bytes. Without it nothing is cached. Call
 // it before the first task.
-func (x *Executor) SetCacheSize(bytes int) { x.memory.cache.limit = bytes }
+func (x *Executor) SetCacheSize(bytes int) {
+	if bytes > 0 {
+		x.memory.cache = recordCache{limit: bytes, slots: make([]cacheSlot, x.latches.Len())}
+	}
+}
 
 // Bypass reports that keys are about to change without their latches. The shell calls EndBypass when the
 // outcome of the change is known, before it answers the client.
@@ -84,7 +100,7 @@ func (x *Executor) Bypass() { x.memory.cache.bypasses++ }
 // EndBypass ends a Bypass.
 func (x *Executor) EndBypass() { x.memory.cache.endBypass() }
 
-func (c *writeCache) endBypass() {
+func (c *recordCache) endBypass() {
 	c.bypasses--
 	c.generation++
 }
@@ -96,6 +112,8 @@ func (k *leaderMemory) recall(t *Task, users [][]byte) {
 		return
 	}
 	t.recalled.cached = t.recalled.few[:0]
+	t.recalled.keepsFound = !t.Latched() && len(t.needs.Ranges) == 0
+	t.recalled.writes, t.recalled.generation = c.writes, c.generation
 	for _, key := range users {
 		slot := &c.slots[k.latches.Slot(key)]
 		for _, e := range [...]*cached{slot.lock, slot.records[0], slot.records[1]} {
@@ -107,7 +125,7 @@ func (k *leaderMemory) recall(t *Task, users [][]byte) {
 }
 
 // drop removes the entries that a task's writes may change, before they are proposed.
-func (c *writeCache) drop(t *Task) {
+func (c *recordCache) drop(t *Task) {
 	t.write.generation = c.generation
 	var locks, records bool
 	for i := range t.Result.Writes {
@@ -121,7 +139,11 @@ func (c *writeCache) drop(t *Task) {
 	if c.slots == nil || t.latches == nil {
 		return
 	}
+	t.write.records = t.write.records || records
 	for _, slot := range t.latches.Slots() {
+		if records {
+			c.slots[slot].written = beingWritten
+		}
 		if locks {
 			c.set(&c.slots[slot].lock, nil)
 		}
@@ -131,6 +153,20 @@ func (c *writeCache) drop(t *Task) {
 			}
 		}
 	}
+}
+
+// endWrite is called before a task releases its latches, whatever the outcome of its write.
+func (c *recordCache) endWrite(t *Task) {
+	if t.write.bypasses {
+		c.endBypass()
+	}
+	if t.write.records {
+		c.writes++
+		for _, slot := range t.latches.Slots() {
+			c.slots[slot].written = c.writes
+		}
+	}
+	t.write.bypasses, t.write.records = false, false
 }
 
 // mayChangeRecordsOf reports whether a task may write a record of an encoded key. For a task with many
@@ -162,9 +198,6 @@ func (k *leaderMemory) fill(t *Task) {
 		if !ok {
 			continue
 		}
-		if c.slots == nil {
-			c.slots = make([]cacheSlot, k.latches.Len())
-		}
 		slot := &c.slots[k.latches.Slot(user)]
 		at := &slot.lock
 		if commitTS > 0 {
@@ -172,6 +205,28 @@ func (k *leaderMemory) fill(t *Task) {
 		}
 		c.set(at, &cached{t.origin(), t.write.generation, key, m.Value, commitTS})
 	}
+	c.evict()
+}
+
+// keepFound adds the newest records that a reader has found in its snapshot.
+func (k *leaderMemory) keepFound(t *Task) {
+	c, found := &k.cache, t.read.snapshot.found
+	t.read.snapshot.found = nil
+	if t.read.err != nil || len(found) == 0 {
+		return
+	}
+	for _, e := range found {
+		user, ok := k.userKey(e.key)
+		if slot := &c.slots[k.latches.Slot(user)]; ok && slot.written <= t.recalled.writes {
+			e.generation = t.recalled.generation
+			c.set(slot.placeOfRecord(e.key), e)
+		}
+	}
+	c.evict()
+}
+
+// evict empties slots until the cache is within its limit.
+func (c *recordCache) evict() {
 	for ; c.size > c.limit; c.hand = (c.hand + 1) % len(c.slots) {
 		c.set(&c.slots[c.hand].lock, nil)
 		c.set(&c.slots[c.hand].records[0], nil)
@@ -190,8 +245,7 @@ func (s *cacheSlot) placeOfRecord(key []byte) **cached {
 	return &r[0]
 }
 
-// cacheable returns the key and the commit timestamp of a write that the cache keeps, or nil. It keeps no
-// record whose value is stored separately: a later snapshot may lack that value.
+// cacheable returns the key and the commit timestamp of a write that the cache keeps, or nil.
 func (t *Task) cacheable(m *storage.Modify) (key []byte, commitTS uint64) {
 	switch {
 	case m.Op != storage.Put || len(m.Key)+len(m.Value) > maxCached:
@@ -199,14 +253,20 @@ func (t *Task) cacheable(m *storage.Modify) (key []byte, commitTS uint64) {
 		return m.Key, 0
 	case m.CF == engine.Write && t.write.newest:
 		w, err := keys.DecodeWrite(m.Value)
-		if err == nil && (w.Kind == keys.KindDelete || w.Kind == keys.KindPut && w.Value != nil) {
+		if err == nil && isWholeChange(&w) {
 			key, commitTS, _ = keys.SplitVersion(m.Key) // the key is nil after an error
 		}
 	}
 	return key, commitTS
 }
 
-func (c *writeCache) set(at **cached, e *cached) {
+// isWholeChange reports whether a record is a deletion, or a put that contains its value. The cache keeps no
+// record whose value is stored separately: a later snapshot may lack that value.
+func isWholeChange(w *keys.Write) bool {
+	return w.Kind == keys.KindDelete || w.Kind == keys.KindPut && w.Value != nil
+}
+
+func (c *recordCache) set(at **cached, e *cached) {
 	c.size += e.size() - (*at).size()
 	*at = e
 }

@@ -1,9 +1,11 @@
 package txn
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/stretchr/testify/require"
@@ -128,8 +130,10 @@ func TestChangesBesideTheCache(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := cachedOld(t)
 			tc.change(s)
-			for range 3 { // the first ones may search for all locks
-				s.expect("c", 50, tc.want, true)
+			s.expect("c", 50, tc.want, true)
+			for range 2 { // the first reader may have searched for all locks, without using the cache
+				value, _ := s.get("c", 50)
+				require.Equal(t, tc.want, value)
 			}
 		})
 	}
@@ -156,9 +160,10 @@ func TestKeysThatShareALatch(t *testing.T) {
 	s.expect(k[1], 40, "c", false)
 
 	s.runAll(write(40, 41, k[2], "d")...)
-	s.expect(k[0], 50, "a", true)
 	s.expect(k[1], 50, "c", false)
 	s.expect(k[2], 50, "d", false)
+	s.expect(k[0], 50, "a", true)
+	s.expect(k[0], 50, "a", false)
 
 	long := strings.Repeat("v", keys.MaxShortValue+1) // so that no new entry replaces the old one
 	s.runAll(write(50, 51, k[1], long)...)
@@ -186,11 +191,88 @@ func TestTheCacheHasALimit(t *testing.T) {
 	for i := range uint64(40) {
 		s.runAll(write(10+2*i, 11+2*i, fmt.Sprint("k", i), strings.Repeat("v", 100))...)
 	}
-	hits := 0
+	require.Contains(t, []int{3, 4}, s.cachedOf(40), "an entry has 243 bytes")
+
 	for i := range 40 {
-		if _, searched := s.get(fmt.Sprint("k", i), 100); !searched {
+		s.get(fmt.Sprint("k", i), 100)
+	}
+	require.Contains(t, []int{3, 4}, s.cachedOf(40), "after reads")
+}
+
+// cachedOf returns how many of the first keys k0, k1 … are cached. It adds none, because its readers do not end.
+func (s *leading) cachedOf(n int) (hits int) {
+	for i := range n {
+		before := s.searches()
+		s.executeGet(fmt.Sprint("k", i), 100)
+		if s.searches() == before {
 			hits++
 		}
 	}
-	require.Contains(t, []int{3, 4}, hits, "an entry has 243 bytes")
+	return hits
+}
+
+// executeGet runs a get up to the end of its command. The executor does not know its result yet.
+func (s *leading) executeGet(key string, version uint64) *request.Task {
+	reader := newTask(s.rules, getAtVersion(key, version))
+	require.Equal(s.t, request.Read, s.x.Start(reader))
+	reader.Execute(context.Background(), s.snapshot(), nil, time.Time{})
+	return reader
+}
+
+// uncached returns a store with the values "older" and "old" of the key d, committed at 2 and 4 under an
+// earlier leader.
+func uncached(t *testing.T) *leading {
+	s := cachedOld(t)
+	s.given(write(1, 2, "d", "older"))
+	s.given(write(3, 4, "d", "old"))
+	return s
+}
+
+// T24: a reader caches the newest record of its key, even if it needs an older one itself.
+func TestAReaderFillsTheCache(t *testing.T) {
+	s := uncached(t)
+	s.expect("d", 3, "older", true)
+	s.expect("d", 25, "old", false)
+	s.expect("d", 3, "older", true)
+	s.expect("d", 1, "", true)
+}
+
+// T24: a reader's record does not enter the cache if its key may have changed since its snapshot.
+func TestAChangeBesideAReader(t *testing.T) {
+	long := strings.Repeat("v", keys.MaxShortValue+1) // so that the commit adds no entry
+	for name, change := range map[string]func(s *leading, read func() *request.Task){
+		"commit after the snapshot": func(s *leading, read func() *request.Task) {
+			reader := read()
+			s.runAll(write(30, 40, "d", long)...)
+			s.x.Executed(reader)
+		},
+		"commit in progress": func(s *leading, read func() *request.Task) {
+			s.run(prewriteOf(30, put("d", long)))
+			commit, _ := s.begin("", commitOf(30, 40, "d"))
+			s.x.Executed(read())
+			s.apply(commit.Result.Writes)
+			s.x.Written(commit, nil)
+		},
+		"bulk load": func(s *leading, read func() *request.Task) {
+			reader := read()
+			s.x.Bypass()
+			s.given(write(30, 40, "d", long))
+			s.x.EndBypass()
+			s.x.Executed(reader)
+		},
+		"another leader": func(s *leading, read func() *request.Task) {
+			reader := read()
+			s.term++
+			s.given(write(30, 40, "d", long))
+			s.x.Executed(reader)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := uncached(t)
+			change(s, func() *request.Task { return s.executeGet("d", 25) })
+			for range 3 {
+				s.expect("d", 50, long, true)
+			}
+		})
+	}
 }
