@@ -6,6 +6,8 @@
 #   postgresql     its transactions beside PostgreSQL, also with client-go's options; it rewrites nothing
 #   shop           an application's twelve loads beside PostgreSQL and MongoDB, or beside another build; 20 minutes;
 #                  FLAGS=--help explains it
+#   bulk           import, export, backup, restore and a watch's catch-up beside COPY and pg_dump, with 100,000 and
+#                  ten million rows; an hour, and 20 GB of disk; FLAGS=--help explains it
 #   counts         the stores' work for one operation of each of these loads: requests, raft entries, syncs, searches,
 #                  writes, bytes in tables, allocations and CPU time; three minutes
 #   cold           three of these loads beside PostgreSQL, on data of ten times the cache, with 1 ms added to each read
@@ -44,7 +46,7 @@ compare() { bin/shoal bench compare --turns 5 --rounds 1 --duration 10s --warmup
 
 case $name in
 benchmarks | postgresql | regions | guards | aged | network | growth | encryption | large | aging | scale | client | http | \
-	leases | capped | shop | counts | cold | shares)
+	leases | capped | shop | bulk | counts | cold | shares)
 	make -s build
 	;;
 esac
@@ -55,7 +57,7 @@ postgresql)
 	;;
 regions) tools/bench/benchmarks.sh --only 'large-bank.*|txn-200|raw-500|raw-3000' --results bin/regions.jsonl "$@" ;;
 aged) tools/bench/benchmarks.sh --only 'aged-.*' --results bin/aged.jsonl "$@" ;;
-guards | network | scale | http | leases | shop | counts | shares) "tools/bench/$name.sh" "$@" ;;
+guards | network | scale | http | leases | shop | bulk | counts | shares) "tools/bench/$name.sh" "$@" ;;
 cold)
 	[ $# -gt 0 ] || set -- shoal postgresql
 	CUSTOMERS=600000 CACHE=8 DELAY=1ms LOADS='^(get/64|get-20/16|transfer/64)$' tools/bench/shop.sh "$@"

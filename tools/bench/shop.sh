@@ -9,13 +9,14 @@
 # For data that is larger than the memory, it may set the CUSTOMERS (300000), the CACHE of each store and each PostgreSQL
 # server in MiB, and a DELAY such as 1ms for each of their reads of a file.
 #
-# The system python is Shoal through one gateway, with the gets and transfers of shop.py. PYTHON must have the
-# dependencies of Shoal's client. python-cached is the same without CACHE and DELAY.
+# The systems python and typescript are Shoal through one gateway, from one process in that language. python-postgresql
+# and typescript-postgresql are the same programs with psycopg and node-postgres. python-cached is python without CACHE
+# and DELAY. sdk/check.sh installs what these systems need.
 set -euo pipefail
 export LC_ALL=C
 [[ ${1:-} != -* ]] || { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
 [ $# -gt 0 ] || set -- shoal postgresql mongodb
-turns=${TURNS:-7} run=${RUN:-3} clients=64 here=$(dirname "${BASH_SOURCE[0]}")
+turns=${TURNS:-7} run=${RUN:-3} customers=${CUSTOMERS:-300000} clients=64 here=$(dirname "${BASH_SOURCE[0]}")
 # shellcheck source=tools/bench/clusters.sh
 source "$here/clusters.sh"
 # shellcheck source=tools/bench/postgresql.sh
@@ -57,14 +58,23 @@ start_mongodb() {
 	command[mongodb]="$work/shop mongodb ${members#,}"
 }
 
-shop_in_python() { PYTHONPATH=sdk/python/src "${PYTHON:-python3}" "$here/shop/shop.py" "$@"; }
-
-# shop NAME ACTION [FLAG...] calls the loads of a system.
+# shop NAME ACTION calls the program in Go.
 shop() {
 	local words
 	read -ra words <<<"${command[$1]}"
-	[[ $1 != python* || $2 != */* ]] || words=(shop_in_python "${url[$1]}")
-	"${words[0]}" -servers "${servers[$1]}" -customers "${CUSTOMERS:-300000}" "${@:3}" "${words[@]:1}" "$2"
+	"${words[0]}" -servers "${servers[$1]}" -customers "$customers" -duration "${run}s" "${words[@]:1}" "$2"
+}
+
+# measure NAME LOAD prints the figures of one run.
+measure() {
+	local words
+	read -ra words <<<"${command[$1]}"
+	words=("${words[1]}" "${url[$1]:-${words[2]}}" "$2" "$customers" "$run")
+	case $1 in
+	python*) PYTHONPATH=sdk/python/src bin/sdk/venv/bin/python "$here/shop/shop.py" "${words[@]}" ;;
+	typescript*) node sdk/typescript/dist/bench/shop.js "${words[@]}" ;;
+	*) shop "$@" ;;
+	esac
 }
 
 build_shop . "$work/shop"
@@ -77,15 +87,15 @@ for system; do
 		# shellcheck disable=SC2086 # these are several flags
 		start_shop shoal "$work/shop" ${SHOAL_FLAGS:-}
 		;;
-	python) start_shop python "$work/shop" ;;
+	python | typescript) start_shop "$name" "$work/shop" ;;
 	python-cached)
 		slow=("${launcher[@]}") launcher=()
 		CACHE='' start_shop python-cached "$work/shop"
 		launcher=("${slow[@]}")
 		;;
-	postgresql)
+	postgresql | python-postgresql | typescript-postgresql)
 		start_postgres 0
-		command[postgresql]="$work/shop postgresql 127.0.0.1:$pg_port"
+		command[$name]="$work/shop postgresql 127.0.0.1:$pg_port"
 		;;
 	mongodb) start_mongodb ;;
 	*)
@@ -98,12 +108,13 @@ for system; do
 	names+=("$name")
 	shop "$name" fill
 done
+[ -n "${CACHE:-}" ] || for name in "${names[@]}"; do shop "$name" warm; done
 
 for load in $("$work/shop" loads | grep -E "${LOADS:-}"); do
 	echo "measuring $load" >&2
 	for turn in $(seq "$turns"); do
 		for name in $(in_order "${names[@]}"); do
-			shop "$name" "$load" -duration "${run}s" | jq -c --arg load "$load" --arg system "$name" '{$load, $system} + .'
+			measure "$name" "$load" | jq -c --arg load "$load" --arg system "$name" '{$load, $system} + .'
 		done
 	done
 done >"$work/runs"

@@ -107,6 +107,18 @@ func readAll(ctx context.Context, s shop, ids []int64) error {
 	return err
 }
 
+// warm reads each customer once. Otherwise the first load would measure how a system fills its caches.
+func warm(ctx context.Context, s shop) (err error) {
+	ids := make([]int64, 20)
+	for first := int64(0); first < customers && err == nil; first += int64(len(ids)) {
+		for i := range ids {
+			ids[i] = first + int64(i)
+		}
+		err = readAll(ctx, s, ids)
+	}
+	return err
+}
+
 // distinct returns IDs of customers or items. They ascend, so that a system with locks has no deadlocks.
 func distinct(n int) (ids []int64) {
 	for len(ids) < n {

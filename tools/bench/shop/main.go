@@ -17,8 +17,8 @@ import (
 const usage = `usage: shop [flags] SYSTEM ADDRESS ACTION
        shop loads
 
-SYSTEM is shoal, postgresql or mongodb. ACTION is fill, check, or one of the loads, whose figures are
-printed as JSON.
+SYSTEM is shoal, postgresql or mongodb. ACTION is fill, warm, check, or one of the loads, whose
+figures are printed as JSON.
 `
 
 func main() {
@@ -62,6 +62,8 @@ func act(ctx context.Context, system, address, action string, t timing) error {
 	switch action {
 	case "fill":
 		return s.fill(ctx)
+	case "warm":
+		return warm(ctx, s)
 	case "check":
 		sums, err := s.totals(ctx)
 		if err != nil {
