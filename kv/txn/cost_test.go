@@ -244,19 +244,56 @@ type keptSnapshot struct{ storage.Snapshot }
 
 func (keptSnapshot) Close() error { return nil }
 
-// The allocations of a transfer, from its decoded requests to its responses and writes. The cache has both
-// keys, so the engine's own allocations do not count.
-func TestAllocationsOfATransfer(t *testing.T) {
-	s := synced(t).caching()
-	s.runAll(prewriteOf(10, put("c", "v"), put("p", "v")), commitOf(10, 11, "c", "p"))
+// The allocations of the operations of tools/bench/shop in one region, from their decoded requests to their
+// responses and writes. The cache has all keys, so the engine's own allocations do not count. Larger
+// commands than FewKeys do not use it.
+func TestAllocationsOfAnOperation(t *testing.T) {
+	for name, tc := range map[string]struct {
+		reads, writes int
+		limit         float64
+	}{
+		"get":      {1, 0, 10},
+		"gets":     {request.FewKeys, 0, 62},
+		"put":      {0, 1, 30},
+		"transfer": {2, 2, 55},
+		"order":    {8, request.FewKeys, 245},
+		"inserts":  {0, request.FewKeys, 210},
+	} {
+		t.Run(name, func(t *testing.T) { require.LessOrEqual(t, allocationsOf(t, tc.reads, tc.writes), tc.limit) })
+	}
+}
+
+// allocationsOf returns the allocations of a transaction that reads and writes the first keys of a list.
+func allocationsOf(t *testing.T, reads, writes int) float64 {
+	s := newLeading(t)
+	timestamp := s.x.Timestamp
+	s.x = request.NewExecutor(1<<16, 64) // so that no two keys share a latch
+	s.x.Timestamp = timestamp
+	s.caching().leads()
+	s.answer(5)
+	var puts []*kvrpcpb.Mutation
+	var names []string
+	for i := range max(reads, writes) {
+		names = append(names, fmt.Sprint("k", i))
+		puts = append(puts, put(names[i], "v"))
+	}
+	all := commitOf(10, 11, names...)
+	s.runAll(prewriteOf(10, puts...), all)
+
+	get, prewrite, commit := &kvrpcpb.BatchGetRequest{Keys: all.Keys[:reads]}, prewriteOf(0, puts...), commitOf(0, 11, names...)
+	var requests []request.Request
+	if reads > 0 {
+		requests = append(requests, get)
+	}
+	if writes > 0 {
+		requests = append(requests, prewrite, commit)
+	}
 	var snap storage.Snapshot = keptSnapshot{s.snapshot()}
-	get := &kvrpcpb.BatchGetRequest{Keys: [][]byte{b("c"), b("p")}}
-	prewrite, commit := prewriteOf(0, put("c", "v"), put("p", "v")), commitOf(0, 11, "c", "p")
 	before, ctx := s.searches(), t.Context()
 	allocations := testing.AllocsPerRun(50, func() {
 		start := commit.CommitVersion + 1
 		get.Version, prewrite.StartVersion, commit.StartVersion, commit.CommitVersion = start, start, start, start+1
-		for _, req := range [...]request.Request{get, prewrite, commit} {
+		for _, req := range requests {
 			task := newTask(s.rules, req)
 			s.x.Start(task)
 			task.Execute(ctx, snap, nil, time.Time{})
@@ -266,5 +303,5 @@ func TestAllocationsOfATransfer(t *testing.T) {
 		}
 	})
 	require.Equal(t, before, s.searches())
-	require.LessOrEqual(t, allocations, 55.0)
+	return allocations
 }
