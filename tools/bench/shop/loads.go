@@ -109,7 +109,7 @@ func readAll(ctx context.Context, s shop, ids []int64) error {
 
 // warm reads each customer once. Otherwise the first load would measure how a system fills its caches.
 func warm(ctx context.Context, s shop) (err error) {
-	ids := make([]int64, 20)
+	ids := make([]int64, 10)
 	for first := int64(0); first < customers && err == nil; first += int64(len(ids)) {
 		for i := range ids {
 			ids[i] = first + int64(i)
