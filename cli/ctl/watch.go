@@ -1,6 +1,8 @@
 package ctl
 
 import (
+	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	stderrors "errors"
@@ -232,7 +234,10 @@ type changePrinter struct {
 	raw bool
 }
 
+// printAll writes each batch in large pieces, and completely before it waits for the next one.
 func (p *changePrinter) printAll(ctx context.Context, source *watch.Watcher) error {
+	buffered := bufio.NewWriterSize(p.out, 64<<10)
+	p.out = buffered
 	for p.until == 0 || p.resolved < p.until {
 		b, err := source.Next(ctx)
 		switch {
@@ -241,7 +246,7 @@ func (p *changePrinter) printAll(ctx context.Context, source *watch.Watcher) err
 		case err != nil:
 			return err
 		}
-		if err := p.print(b); err != nil {
+		if err := cmp.Or(p.print(b), buffered.Flush()); err != nil {
 			return err
 		}
 	}

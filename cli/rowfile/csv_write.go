@@ -7,6 +7,7 @@ import (
 	"io"
 	"regexp"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/pingcap/errors"
 
@@ -72,14 +73,14 @@ func inert(word string) string {
 		return word
 	}
 	var out strings.Builder
-	for i, r := range word {
-		if !strings.ContainsRune("=+-@＝＋－＠", r) || (i > 0 && word[i-1] != ';') {
-			out.WriteRune(r)
-			continue
+	for cell := range strings.SplitAfterSeq(word, ";") {
+		if r, n := utf8.DecodeRuneInString(cell); strings.ContainsRune("=+-@＝＋－＠", r) {
+			for _, b := range []byte(cell[:n]) {
+				fmt.Fprintf(&out, `\x%02x`, b)
+			}
+			cell = cell[n:]
 		}
-		for _, b := range []byte(string(r)) {
-			fmt.Fprintf(&out, `\x%02x`, b)
-		}
+		out.WriteString(cell)
 	}
 	return out.String()
 }

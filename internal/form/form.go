@@ -110,7 +110,10 @@ func escape(b []byte, invertible bool) string {
 	out.Grow(len(b))
 	for len(b) > 0 {
 		r, n := utf8.DecodeRune(b)
-		switch {
+		switch plain := plainPrefix(b); {
+		case plain > 0:
+			n = plain
+			out.Write(b[:n])
 		case invertible && strings.ContainsRune("\\\n\t\r", r):
 			out.WriteString(map[rune]string{'\\': `\\`, '\n': `\n`, '\t': `\t`, '\r': `\r`}[r])
 		case (r == utf8.RuneError && n == 1) || !unicode.IsPrint(r) || (invertible && r == '\''):
@@ -123,4 +126,15 @@ func escape(b []byte, invertible bool) string {
 		b = b[n:]
 	}
 	return out.String()
+}
+
+// plainPrefix returns the number of leading ASCII characters that no form escapes. Exports consist mostly of
+// such characters, and copy them in one piece.
+func plainPrefix(b []byte) int {
+	for i, c := range b {
+		if c < ' ' || c > '~' || c == '\\' || c == '\'' {
+			return i
+		}
+	}
+	return len(b)
 }
