@@ -12,7 +12,6 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/kv/commands"
-	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/kv/storage/purge"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -154,7 +153,7 @@ func (n *Node) purge(ctx context.Context, deletions []purge.Deletion) {
 		var writing sync.WaitGroup
 		for _, d := range some {
 			writing.Go(func() {
-				if storage.Apply(bounded, n.kv, d.Target, 0, d.Writes) == nil {
+				if n.server.Purge(bounded, d.Target, d.Writes) == nil {
 					n.logger.Info("the keys of a deleted keyspace are deleted in a region", zap.Uint64("region-id", d.Target.RegionID))
 				}
 			})

@@ -23,13 +23,13 @@ import (
 // have done (leadership.go), and with one search for all locks.
 //
 // The memory becomes invalid in three ways. First, this store writes a key: invalidate withdraws what the
-// write may change before it is proposed, and applied adds the new state only after a success, so an unknown
-// outcome needs no handling. Second, another store may have written the key, because the region's term or
-// range has changed. No event reports that in time. So each fact names the leadership in which it was
-// learned, a task recalls facts before its snapshot, and validIn drops those whose leadership is not the
-// snapshot's. Third, keys change without their latches, in a bulk load or the deletion of a range: the cache
-// is off meanwhile, and empty afterwards (Executor.Bypass). Only the purge of a deleted keyspace leaves the
-// cache as it is, because no client can reach these keys again (kv/storage/purge).
+// write may change before it is proposed, and applied adds the new state only after a success. An unknown
+// outcome needs no handling, because such a write takes no effect later within the same leadership
+// (storage.Storage). Second, another store may have written the key, because the region's term or range has
+// changed. No event reports that in time. So each fact names the leadership in which it was learned, a task
+// recalls facts before its snapshot, and validIn drops those whose leadership is not the snapshot's. Third,
+// keys change without their latches, in a bulk load, the deletion of a range, or the purge of a keyspace: the
+// cache is off meanwhile, and empty afterwards (Executor.Bypass).
 
 // leaderMemory is what a store knows of the keys in the regions that it leads. The executor reports four
 // events of each task: enter, executed, applied and leave.

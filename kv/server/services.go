@@ -7,6 +7,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/server/backup"
 	"github.com/shoal-kv/shoal/kv/server/importsst"
 	"github.com/shoal-kv/shoal/kv/server/service"
+	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
@@ -38,6 +39,14 @@ func (s *Server) beginIngest(regionID uint64, done func(error)) func(error) {
 		s.executor.tell((*request.Executor).EndBypass)
 		stamp(outcome)
 	}
+}
+
+// Purge deletes ranges of deleted keyspaces, and waits for the outcome. It empties the executor's cache,
+// because a recovered scheduler may have forgotten the deletion, and lets clients read these keys again (T24).
+func (s *Server) Purge(ctx context.Context, at storage.Target, ranges []storage.Modify) error {
+	s.executor.tell((*request.Executor).Bypass)
+	defer s.executor.tell((*request.Executor).EndBypass)
+	return storage.Apply(ctx, s.storage, at, 0, ranges)
 }
 
 func (s *Server) ingests() *importsst.Service {

@@ -35,6 +35,7 @@ func (s searchedSnapshot) NewIterator(cf engine.CF, opts engine.IterOptions) (en
 // cachingServer is a server with a record cache, which counts its searches in the engine.
 type cachingServer struct {
 	t        *testing.T
+	grpc     *GRPC
 	conn     *grpc.ClientConn
 	searches atomic.Int32
 	// committed is the timestamp of the last commit.
@@ -47,7 +48,7 @@ func startCaching(t *testing.T, loader storage.Loader) *cachingServer {
 	s.read = func(ctx context.Context, at storage.Target, done func(storage.Snapshot, error)) {
 		under.Read(ctx, at, func(snap storage.Snapshot, err error) { done(searchedSnapshot{snap, &c.searches}, err) })
 	}
-	_, c.conn = startServer(t, s, Dependencies{
+	c.grpc, c.conn = startServer(t, s, Dependencies{
 		Limits: Limits{CacheSize: 1 << 20}, Timestamp: func(context.Context) (uint64, error) { return 5, nil },
 		Loader: loader,
 	})
@@ -108,4 +109,15 @@ func TestAnIngestEmptiesTheCache(t *testing.T) {
 	require.Nil(t, resp.Error)
 	require.True(t, c.getSearches())
 	c.commitUntilCached()
+}
+
+// T24: a deleted keyspace can reappear after the schedulers' recovery, and must then be empty.
+func TestAPurgeEmptiesTheCache(t *testing.T) {
+	c := startCaching(t, nil)
+	c.commitUntilCached()
+	all := []storage.Modify{{Op: storage.DeleteRange, CF: engine.Write}}
+	require.NoError(t, c.grpc.server.Purge(t.Context(), storage.Target{}, all))
+	resp, err := tikvpb.NewTikvClient(c.conn).KvGet(t.Context(), &kvrpcpb.GetRequest{Key: []byte("a"), Version: c.committed})
+	require.NoError(t, err)
+	require.True(t, resp.NotFound)
 }

@@ -6,8 +6,8 @@
 // served an old client. These would never be deleted. So each leader looks again and again, which costs a
 // few seeks for each run of deleted IDs, and writes nothing while it finds nothing.
 //
-// The writes bypass the executor, so its cache may still show deleted locks. Only gc can reach them, and
-// what it writes for them is deleted by the next look.
+// The writes take no latches. So gc may still write for a lock that it has just read, and the next look
+// deletes that too.
 package purge
 
 import (
