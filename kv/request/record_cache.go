@@ -12,8 +12,8 @@ import (
 
 // A commit searches for the lock that this store has just written, and most reads search for the newest
 // version of a key. So for each latch, a leader keeps the lock that it applied last, and the newest commit
-// records of the last two keys that were written or read. Keys with the same latch slot replace each other's entries, so the cache
-// needs no LRU list. A command that misses the cache searches the engine.
+// records of the last two keys that were written or read. Keys with the same latch slot replace each other's
+// entries, so the cache needs no LRU list. A command that misses the cache searches the engine.
 //
 // T24: an entry is dropped before a write of its key and column family is proposed under its latch, and is
 // added only when the write is applied. So it equals the engine's data for as long as it is in the cache. A
@@ -26,9 +26,9 @@ import (
 // cached record is the previous one, and the snapshot has no lock that would warn the reader.
 //
 // A reader adds the records that it has found in the engine (keepFound). Its snapshot may lack a write that
-// was in progress, or began later. That write has dropped the key's entry already, so the reader's record would
-// stay in the cache although it is no longer the newest one. So each slot notes when its last write ended, and
-// a reader adds nothing to a slot that was written since it took its entries.
+// was in progress, or began later. That write has dropped the key's entry already, so the reader's record
+// would stay in the cache although it is no longer the newest one. So each slot notes when its last write
+// ended, and a reader adds nothing to a slot that was written since it took its entries.
 //
 // Bulk loads and deleted ranges change keys without their latches, and empty the cache (Executor.Bypass).
 type recordCache struct {

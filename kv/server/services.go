@@ -42,7 +42,8 @@ func (s *Server) beginIngest(regionID uint64, done func(error)) func(error) {
 }
 
 // Purge deletes ranges of deleted keyspaces, and waits for the outcome. It empties the executor's cache,
-// because a recovered scheduler may have forgotten the deletion, and lets clients read these keys again (T24).
+// because a recovered scheduler may have forgotten the deletion, and lets clients read these keys again
+// (T24).
 func (s *Server) Purge(ctx context.Context, at storage.Target, ranges []storage.Modify) error {
 	s.executor.tell((*request.Executor).Bypass)
 	defer s.executor.tell((*request.Executor).EndBypass)

@@ -280,7 +280,8 @@ func allocationsOf(t *testing.T, reads, writes int) float64 {
 	all := commitOf(10, 11, names...)
 	s.runAll(prewriteOf(10, puts...), all)
 
-	get, prewrite, commit := &kvrpcpb.BatchGetRequest{Keys: all.Keys[:reads]}, prewriteOf(0, puts...), commitOf(0, 11, names...)
+	get := &kvrpcpb.BatchGetRequest{Keys: all.Keys[:reads]}
+	prewrite, commit := prewriteOf(0, puts...), commitOf(0, 11, names...)
 	var requests []request.Request
 	if reads > 0 {
 		requests = append(requests, get)

@@ -199,7 +199,8 @@ func TestTheCacheHasALimit(t *testing.T) {
 	require.Contains(t, []int{3, 4}, s.cachedOf(40), "after reads")
 }
 
-// cachedOf returns how many of the first keys k0, k1 … are cached. It adds none, because its readers do not end.
+// cachedOf returns how many of the first keys k0, k1 … are cached. It adds none, because its readers do not
+// end.
 func (s *leading) cachedOf(n int) (hits int) {
 	for i := range n {
 		before := s.searches()
