@@ -11,7 +11,7 @@
 #
 # The systems python and typescript are Shoal through one gateway, from one process in that language. python-postgresql
 # and typescript-postgresql are the same programs with psycopg and node-postgres. python-cached is python without CACHE
-# and DELAY. sdk/check.sh installs what these systems need.
+# and DELAY. sdk/check.sh installs what these systems need. One call can start only one PostgreSQL.
 set -euo pipefail
 export LC_ALL=C
 [[ ${1:-} != -* ]] || { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
