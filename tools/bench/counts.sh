@@ -15,7 +15,7 @@ run=${RUN:-10} here=$(dirname "${BASH_SOURCE[0]}")
 source "$here/clusters.sh"
 needs curl jq column
 
-shop=${SHOP_BIN:-$work/shop}
+shop=${SHOP_BIN:-$work/loads}
 [ -n "${SHOP_BIN:-}" ] || GOWORK=off go -C "$here/shop" build -o "$shop" .
 # shellcheck disable=SC2046 # each line is one load
 [ $# -gt 0 ] || set -- $("$shop" loads)

@@ -26,7 +26,7 @@ run=${RUN:-30} here=$(dirname "${BASH_SOURCE[0]}")
 source "$here/clusters.sh"
 needs curl jq
 
-shop=${SHOP_BIN:-$work/shop}
+shop=${SHOP_BIN:-$work/loads}
 [ -n "${SHOP_BIN:-}" ] || GOWORK=off go -C "$here/shop" build -o "$shop" .
 GOWORK=off go -C "$here/shares" build -o "$work/shares" .
 
