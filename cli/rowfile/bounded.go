@@ -57,6 +57,9 @@ func (b *bounded) Read(p []byte) (n int, _ error) {
 			b.err = tooLong(b.limit)
 			return i, b.err
 		}
+		if b.at == inText && p[i] > '"' && p[i] != b.delimiter { // most bytes, for which step does nothing
+			continue
+		}
 		if err := b.step(p[i]); err != nil {
 			b.err = err
 			return i, err

@@ -1,6 +1,7 @@
 package rowfile
 
 import (
+	"bufio"
 	"cmp"
 	"encoding/csv"
 	"fmt"
@@ -21,7 +22,7 @@ type csvWriter struct {
 }
 
 func newCSVWriter(w io.Writer, l Layout) (*csvWriter, error) {
-	c := &csvWriter{w: csv.NewWriter(w), encoding: l.Encoding, expiring: l.Expiring}
+	c := &csvWriter{w: csv.NewWriter(bufio.NewWriterSize(w, bufferSize)), encoding: l.Encoding, expiring: l.Expiring}
 	c.w.Comma = rune(cmp.Or(l.Delimiter, ','))
 	header := []string{keyColumn + ":" + string(l.Encoding), valueColumn + ":" + string(l.Encoding)}
 	if l.Expiring {
@@ -69,18 +70,24 @@ var number = regexp.MustCompile(`^[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?$`)
 // spreadsheet runs the cell. form.Escaped reads the escape back. A cell may also begin after a semicolon,
 // because some countries use it as the column delimiter, whatever the file uses. (A tab is always escaped.)
 func inert(word string) string {
-	if number.MatchString(word) {
+	if formulaSign(word) == "" && !strings.Contains(word, ";") || number.MatchString(word) {
 		return word
 	}
 	var out strings.Builder
 	for cell := range strings.SplitAfterSeq(word, ";") {
-		if r, n := utf8.DecodeRuneInString(cell); strings.ContainsRune("=+-@＝＋－＠", r) {
-			for _, b := range []byte(cell[:n]) {
-				fmt.Fprintf(&out, `\x%02x`, b)
-			}
-			cell = cell[n:]
+		sign := formulaSign(cell)
+		for _, b := range []byte(sign) {
+			fmt.Fprintf(&out, `\x%02x`, b)
 		}
-		out.WriteString(cell)
+		out.WriteString(cell[len(sign):])
 	}
 	return out.String()
+}
+
+// formulaSign returns the first character of a cell if that may begin a formula, and otherwise "".
+func formulaSign(cell string) string {
+	if r, n := utf8.DecodeRuneInString(cell); strings.ContainsRune("=+-@＝＋－＠", r) {
+		return cell[:n]
+	}
+	return ""
 }

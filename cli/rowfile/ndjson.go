@@ -31,7 +31,7 @@ type ndjsonWriter struct {
 }
 
 func newNDJSONWriter(w io.Writer, encoding form.Form) *ndjsonWriter {
-	n := &ndjsonWriter{w: bufio.NewWriter(w), encoding: encoding}
+	n := &ndjsonWriter{w: bufio.NewWriterSize(w, bufferSize), encoding: encoding}
 	n.enc = json.NewEncoder(n.w)
 	n.enc.SetEscapeHTML(false)
 	return n

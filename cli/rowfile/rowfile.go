@@ -103,6 +103,9 @@ func FormatOf(name string) (f Format, ok bool) {
 	return "", false
 }
 
+// bufferSize is the size of a write to a file.
+const bufferSize = 64 << 10
+
 // Writer writes rows. It buffers them until Flush.
 type Writer interface {
 	Write(Row) error

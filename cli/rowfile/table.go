@@ -161,8 +161,8 @@ func namesForm(field string) bool { return newColumn(strings.TrimSpace(field), 0
 // newColumn parses a column's title: its name, optionally followed by a colon and its form.
 func newColumn(title string, index int, plain form.Form) column {
 	c := column{name: title, index: index, form: plain}
-	if name, encoding, given := strings.Cut(title, ":"); given && c.form.Set(encoding) == nil {
-		c.name, c.stated = name, true
+	if name, encoding, _ := strings.Cut(title, ":"); slices.Contains(form.Names, encoding) {
+		c.name, c.form, c.stated = name, form.Form(encoding), true
 	}
 	return c
 }

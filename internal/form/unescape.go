@@ -2,6 +2,7 @@ package form
 
 import (
 	"strconv"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/pingcap/errors"
@@ -10,12 +11,15 @@ import (
 // unescape reads escaped text. All bytes except a backslash stand for themselves, valid UTF-8 or not.
 func unescape(word string) (b []byte, err error) {
 	b = make([]byte, 0, len(word))
-	for rest := word; rest != ""; {
-		if b, rest, err = appendUnescaped(b, rest); err != nil {
+	for rest := word; ; {
+		plain := strings.IndexByte(rest, '\\')
+		if plain < 0 {
+			return append(b, rest...), nil
+		}
+		if b, rest, err = appendUnescaped(append(b, rest[:plain]...), rest[plain:]); err != nil {
 			return nil, unknownEscape(word, rest)
 		}
 	}
-	return b, nil
 }
 
 // appendUnescaped appends the first byte or escape of a text. After an error, rest is the whole text.
