@@ -9,6 +9,7 @@ import (
 
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/shoal-kv/shoal/cli/rowfile"
 	"github.com/shoal-kv/shoal/internal/files"
@@ -17,8 +18,8 @@ import (
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
-// Export reads a range page by page and writes each page to a file before it requests the next one. The file
-// has a temporary name until it is complete.
+// Export reads a range page by page, and writes each page to a file while it reads the next one. The file has
+// a temporary name until it is complete.
 
 // export holds the flags of `kv export`.
 type export struct {
@@ -184,26 +185,35 @@ func (e *export) copy(ctx context.Context, data records, r keyrange.Range, out i
 	if err != nil {
 		return err
 	}
+	var writing errgroup.Group // it has at most one goroutine, which owns w and p
 	for from := (pages{records: data, Range: r}); !from.done; {
 		at := from.Start
 		rows, err := e.page(ctx, &from)
+		if failed := writing.Wait(); failed != nil {
+			return failed
+		}
 		if err != nil {
 			return errors.Annotatef(err, "stopped after %s, before key '%s'", form.Count(p.rows, "row"),
 				form.Auto.Show(at))
 		}
-		size := int64(0)
-		for i, row := range rows {
-			if err := w.Write(row); err != nil {
-				return errors.Annotatef(err, "stopped after %s, at key '%s'", form.Count(p.rows+int64(i), "row"),
-					form.Auto.Show(row.Key))
-			}
-			size += int64(len(row.Key) + len(row.Value))
-		}
-		if err := w.Flush(); err != nil {
-			return errors.Annotatef(err, "stopped after %s", form.Count(p.rows, "row"))
-		}
-		p.add(len(rows), size, p.bytes+size)
+		writing.Go(func() error { return writePage(w, rows, p) })
 	}
+	return writing.Wait()
+}
+
+func writePage(w rowfile.Writer, rows []rowfile.Row, p *progress) error {
+	size := int64(0)
+	for i, row := range rows {
+		if err := w.Write(row); err != nil {
+			return errors.Annotatef(err, "stopped after %s, at key '%s'", form.Count(p.rows+int64(i), "row"),
+				form.Auto.Show(row.Key))
+		}
+		size += int64(len(row.Key) + len(row.Value))
+	}
+	if err := w.Flush(); err != nil {
+		return errors.Annotatef(err, "stopped after %s", form.Count(p.rows, "row"))
+	}
+	p.add(len(rows), size, p.bytes+size)
 	return nil
 }
 
@@ -219,8 +229,9 @@ func (e *export) page(ctx context.Context, from *pages) (rows []rowfile.Row, err
 			break
 		}
 	}
+	rows = make([]rowfile.Row, len(keys))
 	for i, key := range keys {
-		rows = append(rows, rowfile.Row{Key: key, Value: values[i]})
+		rows[i] = rowfile.Row{Key: key, Value: values[i]}
 	}
 	if err != nil || !e.file.Expiring {
 		return rows, err

@@ -74,6 +74,7 @@ func (p *pages) ascending() keyrange.Range {
 func (p *pages) walk(ctx context.Context, c *keyclient.Client, s keyclient.Snapshot, rows int, parts ...keyrange.Range,
 ) (keys, values [][]byte, err error) {
 	scan := keyclient.Scan{Reverse: p.reverse, KeysOnly: p.keysOnly, Steps: keyclient.Steps{First: rows}}
+	keys, values = make([][]byte, 0, rows), make([][]byte, 0, rows)
 	for _, scan.Range = range parts {
 		if scan.Limit = rows - len(keys); scan.Limit == 0 {
 			break
