@@ -1,20 +1,23 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/pingcap/errors"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/shoal-kv/shoal/cli/rowfile"
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/internal/form"
 )
 
-// batcher writes the rows of a file in batches.
+// batcher writes the rows of a file in batches. It reads the next batch while it writes one.
 type batcher struct {
 	rows    rowfile.Reader
 	prefix  []byte // put before every key
@@ -27,12 +30,21 @@ type batcher struct {
 	// dryRun omits the advice to skip the good rows, because an import that followed it would lack them.
 	dryRun bool
 
-	batch   []rowfile.Row // its first row is on line first
+	reading batch
 	seen    seenKeys
+	// failed ends a batch early, so that a slow pipe does not delay the error of the previous one.
+	failed atomic.Bool
+
+	// writing has at most one goroutine, which owns the fields below it.
+	writing errgroup.Group
 	expired int64 // rows that were left out
-	first   int
-	bytes   int64
 	written int64 // rows of the file that are done, skipped ones included
+}
+
+// batch has consecutive rows, of which the first begins on a line.
+type batch struct {
+	rows        []rowfile.Row
+	line, bytes int
 }
 
 // run writes all rows. Its error names the rows that are written.
@@ -46,13 +58,13 @@ func (b *batcher) run(ctx context.Context) error {
 			b.written++
 			continue
 		}
-		if len(b.batch) == 0 {
-			b.first = b.rows.Line()
+		r := &b.reading
+		if len(r.rows) == 0 {
+			r.rows, r.line = make([]rowfile.Row, 0, batchRows), b.rows.Line()
 		}
-		b.batch = append(b.batch, row)
-		b.bytes += int64(len(row.Key) + len(row.Value))
-		if len(b.batch) >= batchRows || b.bytes >= batchBytes {
-			if err := b.flush(ctx); err != nil {
+		r.rows, r.bytes = append(r.rows, row), r.bytes+len(row.Key)+len(row.Value)
+		if len(r.rows) >= batchRows || r.bytes >= batchBytes || b.failed.Load() {
+			if err := b.beginWrite(ctx); err != nil {
 				return err
 			}
 		}
@@ -65,7 +77,7 @@ func (b *batcher) next(n int64) (rowfile.Row, error) {
 	if err != nil || n < b.skip {
 		return row, err
 	}
-	if len(row.Key) > 0 { // an empty key stays empty, so that the check refuses it
+	if len(b.prefix) > 0 && len(row.Key) > 0 { // an empty key stays empty, so that the check refuses it
 		row.Key = slices.Concat(b.prefix, row.Key)
 	}
 	err = b.limits.check(row)
@@ -89,8 +101,8 @@ func hasExpired(row rowfile.Row, now time.Time) bool {
 
 // end writes the last batch. The file had n rows and ended with err.
 func (b *batcher) end(ctx context.Context, n int64, err error) error {
-	if flushErr := b.flush(ctx); flushErr != nil {
-		return flushErr
+	if failed := cmp.Or(b.beginWrite(ctx), b.writing.Wait()); failed != nil {
+		return failed
 	}
 	if err != io.EOF {
 		if b.written == 0 || b.dryRun {
@@ -113,12 +125,23 @@ func (b *batcher) checkSkip(n int64) error {
 	return nil
 }
 
-// flush writes the batch.
-func (b *batcher) flush(ctx context.Context) error {
-	if len(b.batch) == 0 {
-		return nil
+// beginWrite waits until the previous batch is written, and begins to write the one that has been read.
+func (b *batcher) beginWrite(ctx context.Context) error {
+	if err := b.writing.Wait(); err != nil || len(b.reading.rows) == 0 {
+		return err
 	}
-	live, size := unexpired(b.batch, time.Now())
+	full := b.reading
+	b.reading = batch{}
+	b.writing.Go(func() error {
+		err := b.write(ctx, full)
+		b.failed.Store(err != nil)
+		return err
+	})
+	return nil
+}
+
+func (b *batcher) write(ctx context.Context, all batch) error {
+	live, size := unexpired(all.rows, time.Now())
 	err := kvclient.InHalves(0, len(live), func(from, to int) error {
 		if from == to {
 			return nil
@@ -133,17 +156,17 @@ func (b *batcher) flush(ctx context.Context) error {
 	}
 	if err != nil {
 		return fmt.Errorf("%w; %s, rows %d to %d (from line %d on) may be or not: run again, with --skip %d to go on from there",
-			err, b.progress(), b.written+1, b.written+int64(len(b.batch)), b.first, b.written)
+			err, b.progress(), b.written+1, b.written+int64(len(all.rows)), all.line, b.written)
 	}
-	b.written += int64(len(b.batch))
-	b.expired += int64(len(b.batch) - len(live))
+	b.written += int64(len(all.rows))
+	b.expired += int64(len(all.rows) - len(live))
 	b.done(len(live), size)
-	b.batch, b.bytes = b.batch[:0], 0
 	return nil
 }
 
 // unexpired returns the rows that have not expired, and the bytes of their keys and values.
 func unexpired(rows []rowfile.Row, now time.Time) (live []rowfile.Row, size int64) {
+	live = make([]rowfile.Row, 0, len(rows))
 	for _, row := range rows {
 		if !hasExpired(row, now) {
 			live, size = append(live, row), size+int64(len(row.Key)+len(row.Value))

@@ -5,6 +5,7 @@ import (
 	"context"
 	stderrors "errors"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -103,6 +104,48 @@ func TestAFailedBatchIsNamed(t *testing.T) {
 		require.EqualError(t, b.run(t.Context()), want)
 		require.Equal(t, 2, calls, "nothing is written after a failure")
 	}
+}
+
+// endless is a file without an end. It waits for a token from slowly, if that is not nil, before each row
+// after the first batch.
+type endless struct {
+	rowfile.Reader
+	slowly chan struct{}
+	read   int
+}
+
+func (e *endless) Line() int { return e.read }
+
+func (e *endless) Next() (rowfile.Row, error) {
+	if e.read >= batchRows && e.slowly != nil {
+		<-e.slowly
+	}
+	e.read++
+	return rowfile.Row{Key: fmt.Append(nil, e.read)}, nil
+}
+
+func TestOneBatchIsReadAhead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		rows := new(endless)
+		err := newBatcher(rows, func(context.Context, []rowfile.Row) error {
+			synctest.Wait()
+			return fmt.Errorf("%d rows are read", rows.read)
+		}).run(t.Context())
+		require.ErrorContains(t, err, "2048 rows are read; no row is written, rows 1 to 1024 ")
+	})
+}
+
+func TestAFailureEndsASlowImportAtTheNextRow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		rows := &endless{slowly: make(chan struct{})}
+		go func() {
+			synctest.Wait()
+			close(rows.slowly)
+		}()
+		err := newBatcher(rows, func(context.Context, []rowfile.Row) error { return io.ErrClosedPipe }).run(t.Context())
+		require.ErrorIs(t, err, io.ErrClosedPipe)
+		require.Equal(t, batchRows+1, rows.read)
+	})
 }
 
 func TestAnInterruptedImportSaysHowFarItCame(t *testing.T) {

@@ -135,7 +135,7 @@ func (i *imports) run(cmd *cobra.Command, name string) error {
 	counted := &countedReader{r: src}
 	b := batcher{
 		rows: rowfile.NewReader(counted, i.file), prefix: prefix, limits: i.limits, skip: i.skip, timeout: i.timeout,
-		state: state, dryRun: i.dryRun,
+		state: state, dryRun: i.dryRun, seen: seenKeys{sorted: i.ingest},
 	}
 	b.done = func(rows int, bytes int64) { p.add(rows, bytes, counted.n.Load()) }
 	if i.dryRun {

@@ -8,6 +8,9 @@ const mostSeen = 4 << 20
 // seenKeys counts the rows of a file that repeat a key. It finds a repetition of the previous row's key, and
 // of any of the first mostSeen keys. The zero value is ready.
 type seenKeys struct {
+	// sorted is set if the keys must ascend, so that only the previous one can be repeated.
+	sorted bool
+
 	hashes   map[uint64]struct{}
 	last     uint64
 	repeated int64
@@ -24,7 +27,7 @@ func (s *seenKeys) add(key []byte) bool {
 	_, seen := s.hashes[hash]
 	if seen = seen || hash == s.last; seen {
 		s.repeated++
-	} else if len(s.hashes) < mostSeen {
+	} else if !s.sorted && len(s.hashes) < mostSeen {
 		s.hashes[hash] = struct{}{}
 	}
 	s.last = hash
