@@ -1,16 +1,13 @@
 package ctl
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/pingcap/errors"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/shoal-kv/shoal/cli/rowfile"
 	"github.com/shoal-kv/shoal/client/kvclient"
@@ -30,45 +27,69 @@ type batcher struct {
 	// dryRun omits the advice to skip the good rows, because an import that followed it would lack them.
 	dryRun bool
 
-	reading batch
-	seen    seenKeys
-	// failed ends a batch early, so that a slow pipe does not delay the error of the previous one.
-	failed atomic.Bool
-
-	// writing has at most one goroutine, which owns the fields below it.
-	writing errgroup.Group
-	expired int64 // rows that were left out
-	written int64 // rows of the file that are done, skipped ones included
+	seen    seenKeys // belongs to the goroutine that reads
+	expired int64    // rows that were left out
+	written int64    // rows of the file that are done, skipped ones included
 }
 
-// batch has consecutive rows, of which the first begins on a line.
+// batch has consecutive rows of a file.
 type batch struct {
-	rows        []rowfile.Row
-	line, bytes int
+	rows []rowfile.Row
+	// before is the number of rows above the first one, and line is the line of that one.
+	before int64
+	line   int
+	// end is the reason why no batch follows, or nil.
+	end error
 }
 
 // run writes all rows. Its error names the rows that are written.
+//
+// A pipe may be silent for any time, and no read of it can be interrupted. So after an error, run does not wait
+// for the goroutine that reads, and the caller must not use the batcher any more.
 func (b *batcher) run(ctx context.Context) error {
-	for n := int64(0); ; n++ {
-		row, err := b.next(n)
-		if err != nil {
-			return b.end(ctx, n, err)
-		}
-		if n < b.skip {
-			b.written++
-			continue
-		}
-		r := &b.reading
-		if len(r.rows) == 0 {
-			r.rows, r.line = make([]rowfile.Row, 0, batchRows), b.rows.Line()
-		}
-		r.rows, r.bytes = append(r.rows, row), r.bytes+len(row.Key)+len(row.Value)
-		if len(r.rows) >= batchRows || r.bytes >= batchBytes || b.failed.Load() {
-			if err := b.beginWrite(ctx); err != nil {
+	for next := b.readAhead(0); ; {
+		select {
+		case <-ctx.Done():
+			return b.stopped(ctx.Err(), "run again")
+		case all := <-next:
+			if all.end == nil {
+				next = b.readAhead(all.before + int64(len(all.rows)))
+			}
+			b.written = all.before
+			if err := b.write(ctx, all); err != nil {
 				return err
+			}
+			if all.end != nil {
+				return b.end(ctx, all.end)
 			}
 		}
 	}
+}
+
+// readAhead begins to read the batch that follows n rows.
+func (b *batcher) readAhead(n int64) <-chan batch {
+	next := make(chan batch, 1)
+	go func() { next <- b.read(n) }()
+	return next
+}
+
+func (b *batcher) read(n int64) batch {
+	all := batch{rows: make([]rowfile.Row, 0, batchRows), before: n}
+	for bytes := 0; len(all.rows) < batchRows && bytes < batchBytes; n++ {
+		var row rowfile.Row
+		if row, all.end = b.next(n); all.end != nil {
+			break
+		}
+		if n < b.skip {
+			all.before++
+			continue
+		}
+		if len(all.rows) == 0 {
+			all.line = b.rows.Line()
+		}
+		all.rows, bytes = append(all.rows, row), bytes+len(row.Key)+len(row.Value)
+	}
+	return all
 }
 
 // next returns row n of the file, which it checks unless the row is skipped.
@@ -99,22 +120,23 @@ func hasExpired(row rowfile.Row, now time.Time) bool {
 	return !row.Expires.IsZero() && !row.Expires.After(now)
 }
 
-// end writes the last batch. The file had n rows and ended with err.
-func (b *batcher) end(ctx context.Context, n int64, err error) error {
-	if failed := cmp.Or(b.beginWrite(ctx), b.writing.Wait()); failed != nil {
-		return failed
+// end returns the result of an import whose file has ended with err, after all its rows are written.
+func (b *batcher) end(ctx context.Context, err error) error {
+	switch {
+	case ctx.Err() != nil: // Ctrl-C may have stopped the program that writes the file, too
+		return b.stopped(ctx.Err(), "run again")
+	case err != io.EOF:
+		return b.stopped(err, "mend the file and run again")
 	}
-	if err != io.EOF {
-		if b.written == 0 || b.dryRun {
-			return fmt.Errorf("%w; %s", err, b.progress())
-		}
-		return fmt.Errorf("%w; %s: mend the file and run again, with --skip %d to leave those out", err, b.progress(),
-			b.written)
+	return b.checkSkip(b.written)
+}
+
+// stopped returns the error of an import that has stopped between two batches.
+func (b *batcher) stopped(cause error, advice string) error {
+	if b.written == 0 || b.dryRun {
+		return fmt.Errorf("%w; %s", cause, b.progress())
 	}
-	if err := ctx.Err(); err != nil { // Ctrl-C may have stopped the program that writes the file, too
-		return fmt.Errorf("%w; %s", err, b.progress())
-	}
-	return b.checkSkip(n)
+	return fmt.Errorf("%w; %s: %s, with --skip %d to leave those out", cause, b.progress(), advice, b.written)
 }
 
 // checkSkip returns an error if a file of n rows has fewer than are to be skipped.
@@ -125,22 +147,10 @@ func (b *batcher) checkSkip(n int64) error {
 	return nil
 }
 
-// beginWrite waits until the previous batch is written, and begins to write the one that has been read.
-func (b *batcher) beginWrite(ctx context.Context) error {
-	if err := b.writing.Wait(); err != nil || len(b.reading.rows) == 0 {
-		return err
-	}
-	full := b.reading
-	b.reading = batch{}
-	b.writing.Go(func() error {
-		err := b.write(ctx, full)
-		b.failed.Store(err != nil)
-		return err
-	})
-	return nil
-}
-
 func (b *batcher) write(ctx context.Context, all batch) error {
+	if len(all.rows) == 0 {
+		return nil
+	}
 	live, size := unexpired(all.rows, time.Now())
 	err := kvclient.InHalves(0, len(live), func(from, to int) error {
 		if from == to {

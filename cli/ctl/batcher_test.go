@@ -106,45 +106,48 @@ func TestAFailedBatchIsNamed(t *testing.T) {
 	}
 }
 
-// endless is a file without an end. It waits for a token from slowly, if that is not nil, before each row
-// after the first batch.
-type endless struct {
+// silentPipe has some rows, and then neither continues nor ends before the test does.
+type silentPipe struct {
 	rowfile.Reader
-	slowly chan struct{}
-	read   int
+	t          *testing.T
+	rows, read int
 }
 
-func (e *endless) Line() int { return e.read }
+func (p *silentPipe) Line() int { return p.read }
 
-func (e *endless) Next() (rowfile.Row, error) {
-	if e.read >= batchRows && e.slowly != nil {
-		<-e.slowly
+func (p *silentPipe) Next() (rowfile.Row, error) {
+	if p.read == p.rows {
+		<-p.t.Context().Done()
+		return rowfile.Row{}, io.EOF
 	}
-	e.read++
-	return rowfile.Row{Key: fmt.Append(nil, e.read)}, nil
+	p.read++
+	return rowfile.Row{Key: fmt.Append(nil, p.read)}, nil
 }
 
 func TestOneBatchIsReadAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		rows := new(endless)
-		err := newBatcher(rows, func(context.Context, []rowfile.Row) error {
+		pipe := &silentPipe{t: t, rows: 3 * batchRows}
+		err := newBatcher(pipe, func(context.Context, []rowfile.Row) error {
 			synctest.Wait()
-			return fmt.Errorf("%d rows are read", rows.read)
+			return fmt.Errorf("%d rows are read", pipe.read)
 		}).run(t.Context())
 		require.ErrorContains(t, err, "2048 rows are read; no row is written, rows 1 to 1024 ")
 	})
 }
 
-func TestAFailureEndsASlowImportAtTheNextRow(t *testing.T) {
+func TestASilentPipeDelaysNoError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		rows := &endless{slowly: make(chan struct{})}
+		fail := func(context.Context, []rowfile.Row) error { return io.ErrClosedPipe }
+		require.ErrorIs(t, newBatcher(&silentPipe{t: t, rows: batchRows}, fail).run(t.Context()), io.ErrClosedPipe)
+
+		ctx, cancel := context.WithCancel(t.Context())
 		go func() {
 			synctest.Wait()
-			close(rows.slowly)
+			cancel()
 		}()
-		err := newBatcher(rows, func(context.Context, []rowfile.Row) error { return io.ErrClosedPipe }).run(t.Context())
-		require.ErrorIs(t, err, io.ErrClosedPipe)
-		require.Equal(t, batchRows+1, rows.read)
+		b := newBatcher(&silentPipe{t: t, rows: batchRows + 1}, func(context.Context, []rowfile.Row) error { return nil })
+		require.EqualError(t, b.run(ctx),
+			"context canceled; the first 1024 rows are written: run again, with --skip 1024 to leave those out")
 	})
 }
 
