@@ -60,7 +60,7 @@ aged) tools/bench/benchmarks.sh --only 'aged-.*' --results bin/aged.jsonl "$@" ;
 guards | network | scale | http | leases | shop | bulk | counts | shares) "tools/bench/$name.sh" "$@" ;;
 cold)
 	[ $# -gt 0 ] || set -- shoal postgresql
-	CUSTOMERS=600000 CACHE=8 DELAY=1ms LOADS='^(get/64|get-20/16|transfer/64)$' tools/bench/shop.sh "$@"
+	CUSTOMERS=600000 CACHE=16 DELAY=1ms LOADS='^(get/64|get-20/16|transfer/64)$' tools/bench/shop.sh "$@"
 	;;
 failover)
 	[ -n "${SHOAL_BIN:-}" ] || make -s build

@@ -38,7 +38,10 @@ build_shop() {
 
 # start_shop NAME CLIENT [FLAG...] starts a playground for the shop.
 start_shop() {
-	echo "${CACHE:+storage.block-cache.capacity = '${CACHE}MiB'}" >"$work/$1.toml"
+	# Half of the cache is for blocks. The other half is for newest versions, which get 1/32 of the remaining memory.
+	local half=$((${CACHE:-0} / 2))
+	printf '%s\n' ${CACHE:+"memory-usage-limit = '$((33 * half))MiB'" "storage.block-cache.capacity = '${half}MiB'"} \
+		>"$work/$1.toml"
 	start_shoal "$1" --kv.config "$work/$1.toml" "${@:3}"
 	divide_shop "$1"
 	command[$1]="$2 shoal ${pd[$1]}"
