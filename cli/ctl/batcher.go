@@ -44,8 +44,8 @@ type batch struct {
 
 // run writes all rows. Its error names the rows that are written.
 //
-// A pipe may be silent for any time, and no read of it can be interrupted. So after an error, run does not wait
-// for the goroutine that reads, and the caller must not use the batcher any more.
+// A pipe may be silent for any time, and no read of it can be interrupted. So after an error, run does not
+// wait for the goroutine that reads, and the caller must not use the batcher any more.
 func (b *batcher) run(ctx context.Context) error {
 	for next := b.readAhead(0); ; {
 		select {
