@@ -22,6 +22,7 @@ type csvWriter struct {
 }
 
 func newCSVWriter(w io.Writer, l Layout) (*csvWriter, error) {
+	// Package csv adopts a bufio.Writer as its own buffer, so its Flush reaches the file.
 	c := &csvWriter{w: csv.NewWriter(bufio.NewWriterSize(w, bufferSize)), encoding: l.Encoding, expiring: l.Expiring}
 	c.w.Comma = rune(cmp.Or(l.Delimiter, ','))
 	header := []string{keyColumn + ":" + string(l.Encoding), valueColumn + ":" + string(l.Encoding)}
