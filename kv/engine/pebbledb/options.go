@@ -11,6 +11,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/engine/pebbledb/osfs"
 )
 
 // Compression is the format of table blocks. The log is never compressed.
@@ -107,7 +108,7 @@ func (o Options) withDefaults() (Options, error) {
 		return o, errors.Errorf("pebbledb: unknown compression %d", o.Compression)
 	}
 	if o.FS == nil {
-		o.FS = vfs.Default
+		o.FS = osfs.Default
 	}
 	if o.OnRest == nil {
 		o.OnRest = func(bool) {}

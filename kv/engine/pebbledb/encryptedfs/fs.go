@@ -20,6 +20,7 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/internal/encryption"
+	"github.com/shoal-kv/shoal/kv/engine/pebbledb/osfs"
 )
 
 // FS is the file system of one engine.
@@ -43,7 +44,7 @@ type FS struct {
 // age of the current data key may change in keys while the engine is open.
 func New(below vfs.FS, dir string, keys *encryption.Keys) *FS {
 	if below == nil {
-		below = vfs.Default
+		below = osfs.Default
 	}
 	return &FS{FS: below, keys: keys, dir: dir, stale: make(map[*reader]bool)}
 }
