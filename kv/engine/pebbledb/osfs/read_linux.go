@@ -64,11 +64,11 @@ func (f *file) readWithoutProcessor(p []byte, at int64) (filled bool) {
 	return err == nil && filled
 }
 
-// pread returns the number of bytes, or -1. Between the two calls of the runtime, the stack must not grow, and
-// no code of the race detector may run.
+// pread returns the number of bytes, or -1. Between the two calls of the runtime, the stack must not grow,
+// and no code of the race detector may run.
 //
-// The wait for a new processor does not count as a read. Otherwise the next reads would give their processors
-// away because of it, and then wait too.
+// The wait for a new processor does not count as a read. Otherwise the next reads would give their
+// processors away because of it, and then wait too.
 //
 //go:nosplit
 //go:norace
