@@ -4,6 +4,8 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	stderrors "errors"
 	"io"
 	"unicode/utf8"
@@ -102,27 +104,14 @@ func (n *ndjsonReader) next() (Row, error) {
 	return Row{}, err
 }
 
+// lineOptions accept the names of fields in any case, and no other names.
+var lineOptions = jsonv2.JoinOptions(jsonv2.RejectUnknownMembers(true), jsonv2.MatchCaseInsensitiveNames(true),
+	json.MatchCaseSensitiveDelimiter(true))
+
 func (n *ndjsonReader) parse(text []byte) (row Row, err error) {
-	if !utf8.Valid(text) || bytes.IndexByte(text, 0) >= 0 {
-		return row, errNotUTF8
-	}
-	if err := form.CheckJSON(text); err != nil {
-		return row, err
-	}
-	if text[0] == '[' {
-		return row, errors.New("it is a list, and not one object a line; `jq -c '.[]' FILE` writes a list so")
-	}
 	var l line
-	dec := json.NewDecoder(bytes.NewReader(text))
-	dec.DisallowUnknownFields()
-	if err := dec.Decode(&l); err != nil {
-		if wrong := (*json.UnmarshalTypeError)(nil); stderrors.As(err, &wrong) && wrong.Field != "" {
-			return row, errors.Errorf("%q is a JSON %s, and must be a string: write it in quotes", wrong.Field, wrong.Value)
-		}
-		return row, errors.Errorf(`it is not {"key":"…","value":"…","encoding":"…"}: %s`, form.Shorten(err.Error()))
-	}
-	if _, err := dec.Token(); err != io.EOF {
-		return row, errors.New("something follows the object; one line is one object")
+	if err := jsonv2.Unmarshal(text, &l, lineOptions); err != nil {
+		return row, explainJSON(text, err)
 	}
 	if l.Key == nil || l.Value == nil {
 		return row, errors.New(`"key" or "value" is missing`)
@@ -142,3 +131,39 @@ func (n *ndjsonReader) parse(text []byte) (row Row, err error) {
 	row.Value, err = f.Parse(*l.Value)
 	return row, errors.Annotate(err, "value")
 }
+
+// explainJSON says in a user's words why a line could not be decoded.
+func explainJSON(text []byte, err error) error {
+	if !utf8.Valid(text) || bytes.IndexByte(text, 0) >= 0 {
+		return errNotUTF8
+	}
+	if err := form.CheckJSON(text); err != nil {
+		return err
+	}
+	if text[0] == '[' {
+		return errors.New("it is a list, and not one object a line; `jq -c '.[]' FILE` writes a list so")
+	}
+	const shape = `it is not {"key":"…","value":"…","encoding":"…"}`
+	if wrong, ok := stderrors.AsType[*jsonv2.SemanticError](err); ok {
+		switch field := form.Shorten(wrong.JSONPointer.LastToken()); {
+		case stderrors.Is(err, jsonv2.ErrUnknownName):
+			return errors.Errorf("%s: unknown field %q", shape, field)
+		case field != "":
+			return errors.Errorf("%q is a JSON %s, and must be a string: write it in quotes", field,
+				kindNames[wrong.JSONKind])
+		}
+		return errors.New(shape)
+	}
+	if wrong, ok := stderrors.AsType[*jsontext.SyntacticError](err); ok {
+		if stderrors.Is(err, jsontext.ErrDuplicateName) {
+			return errors.Errorf("it has the field %q twice", form.Shorten(wrong.JSONPointer.LastToken()))
+		}
+		if jsontext.Value(text[:wrong.ByteOffset]).IsValid() {
+			return errors.New("something follows the object; one line is one object")
+		}
+		err = wrong.Err
+	}
+	return errors.Errorf("%s: %s", shape, form.Shorten(err.Error()))
+}
+
+var kindNames = map[jsontext.Kind]string{'0': "number", 't': "bool", 'f': "bool", '{': "object", '[': "array"}
