@@ -35,44 +35,55 @@ type batcher struct {
 // batch has consecutive rows of a file.
 type batch struct {
 	rows []rowfile.Row
-	// before is the number of rows above the first one, and line is the line of that one.
+	// lines has the line of each row, and before is the number of rows above the first one.
+	lines  []int
 	before int64
-	line   int
 	// end is the reason why no batch follows, or nil.
 	end error
 }
 
+func (all batch) rowsSoFar() int64 { return all.before + int64(len(all.rows)) }
+
 // run writes all rows. Its error names the rows that are written.
-//
-// A pipe may be silent for any time, and no read of it can be interrupted. So after an error, run does not
-// wait for the goroutine that reads, and the caller must not use the batcher any more.
 func (b *batcher) run(ctx context.Context) error {
-	for next := b.readAhead(0); ; {
-		select {
-		case <-ctx.Done():
-			return b.stopped(ctx.Err(), "run again")
-		case all := <-next:
-			if all.end == nil {
-				next = b.readAhead(all.before + int64(len(all.rows)))
-			}
-			b.written = all.before
-			if err := b.write(ctx, all); err != nil {
-				return err
-			}
-			if all.end != nil {
-				return b.end(ctx, all.end)
-			}
+	for next := b.readAhead(); ; {
+		all, err := next(ctx)
+		if err != nil {
+			return b.stopped(err, "run again")
+		}
+		b.written = all.before
+		if err := b.write(ctx, all); err != nil {
+			return err
+		}
+		if all.end != nil {
+			return b.end(ctx, all.end)
 		}
 	}
 }
 
-// readAhead begins to read the batch that follows n rows.
-func (b *batcher) readAhead(n int64) <-chan batch {
-	next := make(chan batch, 1)
-	go func() { next <- b.read(n) }()
-	return next
+// readAhead returns a function that returns the next batch, and begins to read the one after it. It fails
+// only with its context.
+//
+// A pipe may be silent for any time, and no read of it can be interrupted. So nobody waits for the goroutine
+// that reads, and a caller that has stopped before the last batch must not use the reader any more.
+func (b *batcher) readAhead() (next func(context.Context) (batch, error)) {
+	ahead := make(chan batch, 1)
+	begin := func(n int64) { go func() { ahead <- b.read(n) }() }
+	begin(0)
+	return func(ctx context.Context) (batch, error) {
+		select {
+		case <-ctx.Done():
+			return batch{}, ctx.Err()
+		case all := <-ahead:
+			if all.end == nil {
+				begin(all.rowsSoFar())
+			}
+			return all, nil
+		}
+	}
 }
 
+// read reads the batch that follows n rows.
 func (b *batcher) read(n int64) batch {
 	all := batch{rows: make([]rowfile.Row, 0, batchRows), before: n}
 	for bytes := 0; len(all.rows) < batchRows && bytes < batchBytes; n++ {
@@ -84,9 +95,7 @@ func (b *batcher) read(n int64) batch {
 			all.before++
 			continue
 		}
-		if len(all.rows) == 0 {
-			all.line = b.rows.Line()
-		}
+		all.lines = append(all.lines, b.rows.Line())
 		all.rows, bytes = append(all.rows, row), bytes+len(row.Key)+len(row.Value)
 	}
 	return all
@@ -166,7 +175,7 @@ func (b *batcher) write(ctx context.Context, all batch) error {
 	}
 	if err != nil {
 		return fmt.Errorf("%w; %s, rows %d to %d (from line %d on) may be or not: run again, with --skip %d to go on from there",
-			err, b.progress(), b.written+1, b.written+int64(len(all.rows)), all.line, b.written)
+			err, b.progress(), b.written+1, b.written+int64(len(all.rows)), all.lines[0], b.written)
 	}
 	b.written += int64(len(all.rows))
 	b.expired += int64(len(all.rows) - len(live))

@@ -151,6 +151,39 @@ func TestASilentPipeDelaysNoError(t *testing.T) {
 	})
 }
 
+func TestASilentPipeDelaysNoInterruptionOfSortedRows(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		go func() {
+			synctest.Wait()
+			cancel()
+		}()
+		require.ErrorIs(t, checkSorted(ctx, newBatcher(&silentPipe{t: t, rows: 3}, nil)), context.Canceled)
+	})
+}
+
+func TestTheOrderIsCheckedAcrossBatches(t *testing.T) {
+	const skip = 3
+	for _, good := range []int{skip + batchRows - 1, skip + batchRows, skip + 2*batchRows + 1} {
+		text := "key,value\n\n"
+		for i := range good {
+			text += fmt.Sprintf("b%05d,\n", i)
+		}
+		check := func(text string) (rows int, _ error) {
+			b := newBatcher(rowfile.NewReader(strings.NewReader(text),
+				rowfile.Options{Format: rowfile.CSV, Plain: form.Text, Limit: 1 << 20}), nil)
+			b.skip, b.done = skip, func(n int, _ int64) { rows += n }
+			err := checkSorted(t.Context(), b)
+			return rows, err
+		}
+		rows, err := check(text + fmt.Sprintf("b%05d,again\n", good-1))
+		require.NoError(t, err)
+		require.Equal(t, good-skip, rows)
+		_, err = check(text + "a,\nz,\n")
+		require.ErrorContains(t, err, fmt.Sprintf("row %d (line %d): its key comes before", good+1, good+3))
+	}
+}
+
 func TestAnInterruptedImportSaysHowFarItCame(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	b := newBatcher(file(2*batchRows, 0), func(context.Context, []rowfile.Row) error {

@@ -90,14 +90,14 @@ func (i *imports) checkFamily(txn bool) error {
 
 // checkSorted reads the rows as --ingest does.
 func checkSorted(ctx context.Context, b *batcher) error {
-	rows := sortedRows{b: b}
+	rows := sortedRows{nextBatch: b.readAhead()}
 	for {
-		row, err := rows.next()
+		row, err := rows.next(ctx)
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case stderrors.Is(err, io.EOF):
-			return b.checkSkip(rows.read)
+			return b.checkSkip(rows.batch.rowsSoFar())
 		case err != nil:
 			return err
 		}

@@ -36,10 +36,10 @@ func (i *imports) load(ctx context.Context, b *batcher, chosen bool, waiting fun
 	if err != nil {
 		return err
 	}
-	rows := sortedRows{b: b}
-	done, err := loader.Load(ctx, rows.next)
+	rows := sortedRows{nextBatch: b.readAhead()}
+	done, err := loader.Load(ctx, func() (bulk.Row, error) { return rows.next(ctx) })
 	if err == nil {
-		return b.checkSkip(rows.read)
+		return b.checkSkip(rows.batch.rowsSoFar())
 	}
 	b.written = b.skip + done.Before
 	again := "run again"
@@ -55,25 +55,24 @@ func (i *imports) load(ctx context.Context, b *batcher, chosen bool, waiting fun
 }
 
 // sortedRows returns the rows of a file in strictly ascending order. Of several rows with the same key it
-// returns the last.
+// returns the last. No call may follow an error.
 type sortedRows struct {
-	b    *batcher
-	read int64
-	held *bulk.Row // not yet returned, because the next row may have the same key
-	end  error
+	nextBatch func(context.Context) (batch, error)
+	// batch has the rows that follow those already taken.
+	batch batch
+	held  *bulk.Row // not yet returned, because the next row may have the same key
 }
 
-func (s *sortedRows) next() (bulk.Row, error) {
-	for s.end == nil {
-		row, err := s.b.next(s.read)
-		if err != nil {
-			s.end = err
-			break
-		}
-		if s.read++; s.read <= s.b.skip {
+func (s *sortedRows) next(ctx context.Context) (_ bulk.Row, err error) {
+	for all := &s.batch; len(all.rows) > 0 || all.end == nil; {
+		if len(all.rows) == 0 {
+			if *all, err = s.nextBatch(ctx); err != nil {
+				return bulk.Row{}, err
+			}
 			continue
 		}
-		before := s.held
+		row, line, before := all.rows[0], all.lines[0], s.held
+		all.rows, all.lines, all.before = all.rows[1:], all.lines[1:], all.before+1
 		s.held = &bulk.Row{Key: row.Key, Value: row.Value}
 		if before == nil {
 			continue
@@ -82,15 +81,15 @@ func (s *sortedRows) next() (bulk.Row, error) {
 		case 1:
 			return *before, nil
 		case -1:
-			s.end = &rowfile.RowError{Row: int(s.read), Line: s.b.rows.Line(), Err: errors.New(
+			return bulk.Row{}, &rowfile.RowError{Row: int(all.before), Line: line, Err: errors.New(
 				"its key comes before that of the row above, and --ingest needs rows sorted by their keys; " +
 					"sort the file byte by byte, or leave --ingest out")}
 		}
 	}
-	if s.end == io.EOF && s.held != nil {
+	if s.batch.end == io.EOF && s.held != nil {
 		last := *s.held
 		s.held = nil
 		return last, nil
 	}
-	return bulk.Row{}, s.end
+	return bulk.Row{}, s.batch.end
 }
