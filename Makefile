@@ -94,7 +94,7 @@ CONCURRENT = ./kv/raftstore ./kv/raftstore/segmentlog ./kv/raftstore/snapfile ./
 	./kv/storage/... ./kv/server/... ./kv/node/... ./kv/test_raftstore ./kv/engine/memdb ./raft/node ./replica ./rpc ./log \
 	./scheduler/client ./scheduler/election ./scheduler/httpapi ./scheduler/meta ./scheduler/server ./spool ./spool/queue \
 	./watch ./local ./shoaltest ./services/backup ./client/bulk ./cli/daemon ./cli/spoolcmd \
-	./services/gateway/... ./audit ./internal/encryption ./scheduler/history ./kv/engine/pebbledb/osfs
+	./services/gateway/... ./audit ./internal/encryption ./scheduler/history
 
 # These tests process much data on one goroutine, which the race detector makes twenty times slower.
 SEQUENTIAL = SizeComesFromTheTables|MergesInAnyOrder|CrashAnywhere|TestConvert|AgainstModel|SnapshotOfALargeValue|RecentIsBounded|FileIsCreatedAndRotated|OldFilesGo|SmallDiskIsNeverFull

@@ -1,4 +1,4 @@
-//go:build amd64 || arm64
+//go:build (amd64 || arm64) && !race
 
 package osfs
 
@@ -21,7 +21,7 @@ var Default vfs.FS = &fileSystem{
 type fileSystem struct {
 	vfs.FS
 	// reads counts the reads in progress. limit returns how many of them may hold a processor.
-	reads atomic.Int64
+	reads int64
 	limit func() int64
 }
 
@@ -30,7 +30,7 @@ func (fs *fileSystem) Open(name string, opts ...vfs.OpenOption) (vfs.File, error
 	if err != nil {
 		return nil, err
 	}
-	raw, err := f.(syscall.Conn).SyscallConn()
+	raw, err := f.(syscall.Conn).SyscallConn() // the files of vfs.Default embed an os.File
 	if err != nil {
 		_ = f.Close()
 		return nil, err
@@ -48,11 +48,11 @@ type file struct {
 
 // ReadAt leaves each failure to the ordinary call, which knows how to report it.
 func (f *file) ReadAt(p []byte, at int64) (int, error) {
-	if f.fs.reads.Load() >= f.fs.limit() && f.readWithoutProcessor(p, at) {
+	if atomic.LoadInt64(&f.fs.reads) >= f.fs.limit() && f.readWithoutProcessor(p, at) {
 		return len(p), nil
 	}
-	f.fs.reads.Add(1)
-	defer f.fs.reads.Add(-1)
+	atomic.AddInt64(&f.fs.reads, 1)
+	defer atomic.AddInt64(&f.fs.reads, -1)
 	return f.File.ReadAt(p, at)
 }
 
@@ -64,19 +64,18 @@ func (f *file) readWithoutProcessor(p []byte, at int64) (filled bool) {
 	return err == nil && filled
 }
 
-// pread returns the number of bytes, or -1. Between the two calls of the runtime, the stack must not grow,
-// and no code of the race detector may run.
+// pread returns the number of bytes, or -1. Between the two calls of the runtime, the stack must not grow.
+// So it may call only functions that never check the stack, which excludes the methods of atomic.Int64.
 //
 // The wait for a new processor does not count as a read. Otherwise the next reads would give their
 // processors away because of it, and then wait too.
 //
 //go:nosplit
-//go:norace
 func (fs *fileSystem) pread(fd uintptr, p unsafe.Pointer, size int, at int64) int {
-	fs.reads.Add(1)
+	atomic.AddInt64(&fs.reads, 1)
 	entersyscallblock()
 	n, _, _ := syscall.RawSyscall6(syscall.SYS_PREAD64, fd, uintptr(p), uintptr(size), uintptr(at), 0, 0)
-	fs.reads.Add(-1)
+	atomic.AddInt64(&fs.reads, -1)
 	exitsyscall()
 	return int(n)
 }

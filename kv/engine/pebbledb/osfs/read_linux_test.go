@@ -1,4 +1,4 @@
-//go:build amd64 || arm64
+//go:build (amd64 || arm64) && !race
 
 package osfs
 
@@ -66,7 +66,7 @@ func TestAReadBeyondTheLimitHoldsNoProcessor(t *testing.T) {
 	}
 	close(ordinary.end)
 	reads.Wait()
-	require.Zero(t, f.fs.reads.Load())
+	require.Zero(t, f.fs.reads)
 }
 
 // The collections scan the stacks of goroutines that are in the system call.
@@ -95,5 +95,5 @@ func TestAReadWithoutAProcessorHasTheOrdinaryResult(t *testing.T) {
 	same(0, fileSize+1)
 	require.NoError(t, f.Close())
 	same(1, 0)
-	require.Zero(t, f.fs.reads.Load())
+	require.Zero(t, f.fs.reads)
 }
