@@ -2,6 +2,8 @@ package raftstore
 
 import (
 	"bytes"
+	"cmp"
+	"errors"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 
@@ -45,10 +47,13 @@ func (s regionSize) farBelow(l *machine.SplitLimits) bool {
 	return float64(s.bytes) < (1-tolerance)*float64(l.MaxSize) && float64(s.keys) < (1-tolerance)*float64(l.MaxKeys)
 }
 
-// ofRegion returns a region's size, or false if the region must be read.
+// ofRegion returns a region's size, or false if the region must be read or the pace has refused.
 func (t *tableSize) ofRegion(r *metapb.Region) (sum regionSize, ok bool, err error) {
 	for _, cf := range engine.DataCFs {
 		size, ok, err := t.ofRange(cf, engine.Range{Start: r.StartKey, End: rangeEnd(r)})
+		if errors.Is(err, errRefused) {
+			return regionSize{}, false, nil
+		}
 		if err != nil || !ok {
 			return regionSize{}, false, err
 		}
@@ -92,6 +97,9 @@ type probe struct {
 	stored engine.Stored
 }
 
+// errRefused ends the probes when their pace has refused. On a slow disk, they would delay the store's stop.
+var errRefused = errors.New("the pace has refused")
+
 // probe reads the beginning of a range, or its end.
 func (t *tableSize) probe(cf engine.CF, r engine.Range, fromEnd bool) (p probe, err error) {
 	it, err := t.snap.NewIterator(cf, engine.IterOptions{Lower: r.Start, Upper: r.End, KeyOnly: true})
@@ -109,6 +117,9 @@ func (t *tableSize) probe(cf engine.CF, r engine.Range, fromEnd bool) (p probe, 
 		t.paced.count(size)
 		if cf == engine.Lock { // thousands of released locks may lie before the next one
 			t.paced.pay()
+		}
+		if t.paced.refused {
+			return p, cmp.Or(it.Close(), errRefused)
 		}
 	}
 	if p.whole = !more; more {

@@ -1,6 +1,7 @@
 package raftstore_test
 
 import (
+	"context"
 	"fmt"
 	"math/rand"
 	"slices"
@@ -158,4 +159,27 @@ func TestProbesKeepTheirPace(t *testing.T) {
 	require.Less(t, slices.Max(steps), 70<<10)
 	small := slices.DeleteFunc(steps, func(n int) bool { return n > 1<<10 })
 	require.GreaterOrEqual(t, len(small), locks-1, "released locks may lie between any two locks")
+}
+
+// A store that stops refuses, and must not wait for a slow disk.
+func TestProbesEndWhenTheirPaceRefuses(t *testing.T) {
+	r := newLargeRegion(t)
+	data := &countedProbes{DB: r.db}
+	mail, err := (&raftstore.Disk{Data: data}).RunJob(machine.MeasureRegion{
+		Region: &metapb.Region{}, Limits: machine.SplitLimits{MaxSize: 1 << 30, MaxKeys: 1e6},
+	}, func(int) error { return context.Canceled })
+	require.NoError(t, err)
+	require.True(t, mail.(machine.Measured).Failed)
+	require.Zero(t, data.completed)
+}
+
+// countedProbes counts the probes that have read all their pairs, and so ask for the tables' properties.
+type countedProbes struct {
+	*pebbledb.DB
+	completed int
+}
+
+func (c *countedProbes) Stored(cf engine.CF, r engine.Range) (engine.Stored, error) {
+	c.completed++
+	return c.DB.Stored(cf, r)
 }

@@ -53,5 +53,8 @@ func (t *throttle) pace(wanted func() bool) snapfile.Pace {
 	}
 }
 
+// unlimited is the pace of urgent work, which continues as long as the store runs.
+func (t *throttle) unlimited(int) error { return errors.Trace(t.ctx.Err()) }
+
 // errUnwanted ends work that is no longer needed.
 var errUnwanted = errors.New("the peer that needed it is gone")

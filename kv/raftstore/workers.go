@@ -433,6 +433,7 @@ func (s *Store) paceOf(t machine.Job) snapfile.Pace {
 		if t.Background {
 			return s.hashThrottle.pace(func() bool { return s.leads(t.RegionID, t.PeerID) })
 		}
+		return s.hashThrottle.unlimited
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"context"
 	"errors"
 	"testing"
 
@@ -111,6 +112,14 @@ func TestRegionsShareASync(t *testing.T) {
 		machine.StateSynced{RegionID: 3, CompactTo: 7},
 	}, s.raft[0].take(nil))
 	require.Equal(t, []machine.Job{read}, w.tasks)
+}
+
+func TestAnUrgentMeasurementEndsWithTheStore(t *testing.T) {
+	running, stop := context.WithCancel(t.Context())
+	pace := (&Store{hashThrottle: newThrottle(running, 1)}).paceOf(machine.MeasureRegion{})
+	require.NoError(t, pace(1<<30))
+	stop()
+	require.ErrorIs(t, pace(1), context.Canceled)
 }
 
 // The counts of many raft workers neither take the places of hashes, nor make them wait for more than one.
