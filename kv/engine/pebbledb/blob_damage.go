@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	stderrors "errors"
 	"fmt"
+	"io"
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -67,6 +68,8 @@ func (b *blobFile) ReadAt(p []byte, at int64) (int, error) {
 	n, err := b.File.ReadAt(p, at)
 	if err == nil && at < b.blocks {
 		err = b.verify(p, at)
+	} else if n < len(p) && stderrors.Is(err, io.EOF) {
+		err = b.damaged(cutOff(p, at))
 	}
 	return n, err
 }

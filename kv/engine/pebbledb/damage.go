@@ -2,11 +2,15 @@ package pebbledb
 
 import (
 	"bytes"
+	stderrors "errors"
+	"fmt"
+	"io"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
 
@@ -61,6 +65,22 @@ func readError(err error) error {
 		return &engine.CorruptionError{Cause: err}
 	}
 	return err
+}
+
+// wholeTable is a table that is read. Pebble asks only for bytes that the table once had, but would treat
+// their loss as a failure of the system, and not as damage.
+type wholeTable struct{ vfs.File }
+
+func (f wholeTable) ReadAt(p []byte, at int64) (int, error) {
+	n, err := f.File.ReadAt(p, at)
+	if n < len(p) && stderrors.Is(err, io.EOF) {
+		err = fmt.Errorf("%w: %s", pebble.ErrCorruption, cutOff(p, at))
+	}
+	return n, err
+}
+
+func cutOff(p []byte, at int64) string {
+	return fmt.Sprintf("the file has lost its end, and lacks the %d bytes at %d", len(p), at)
 }
 
 // tableDamaged is pebble's callback for damage that any of its reads finds.

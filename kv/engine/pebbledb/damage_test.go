@@ -145,8 +145,10 @@ type damagedDB struct {
 func (*damagedDB) key(i int) []byte   { return fmt.Appendf(nil, "key%02d", i) }
 func (*damagedDB) value(i int) []byte { return []byte(strings.Repeat(string(rune('a'+i%26)), 4000)) }
 
-func (d *damagedDB) open() {
-	opts := small(d.disk)
+func (d *damagedDB) open() { d.openOn(d.disk) }
+
+func (d *damagedDB) openOn(fs vfs.FS) {
+	opts := small(fs)
 	opts.SurviveDamage = true
 	opts.OnFatal = func(err error) { d.t.Errorf("the engine gave up: %v", err) }
 	opts.OnDamage = func(spans map[engine.CF]engine.Range) {
@@ -248,6 +250,56 @@ func testDamageIsSurvived(t *testing.T, d *damagedDB) {
 	require.NoError(t, s.Close())
 	require.NoError(t, put(d.DB, true, "later"))
 	require.NoError(t, d.Close())
+}
+
+// A file can lose its end while it is open, after pebble has read its size and its footer.
+func TestATruncatedFileIsDamaged(t *testing.T) {
+	for _, suffix := range []string{".sst", ".blob"} {
+		t.Run(suffix, func(t *testing.T) {
+			mem := vfs.NewMem()
+			d := &damagedDB{t: t}
+			d.fill(mem, suffix)
+			path, size := newest(t, mem, "", suffix)
+			fs := &truncating{FS: mem, path: path}
+			fs.size.Store(int64(size))
+			d.openOn(fs)
+			_, err := d.get(0)
+			require.NoError(t, err)
+			fs.size.Store(int64(size / 2))
+			_, err = d.get(39)
+			require.True(t, engine.IsCorruption(err), "%v", err)
+			require.ErrorContains(t, err, "has lost its end")
+			require.Positive(t, d.told.Load())
+			got, err := d.get(5)
+			require.NoError(t, err)
+			require.Equal(t, d.value(5), got)
+			require.NoError(t, d.Close())
+		})
+	}
+}
+
+// truncating ends the reads of one file at a size.
+type truncating struct {
+	vfs.FS
+	path string
+	size atomic.Int64
+}
+
+func (fs *truncating) Open(path string, opts ...vfs.OpenOption) (vfs.File, error) {
+	f, err := fs.FS.Open(path, opts...)
+	if err != nil || path != fs.path {
+		return f, err
+	}
+	return truncatedFile{f, fs}, nil
+}
+
+type truncatedFile struct {
+	vfs.File
+	fs *truncating
+}
+
+func (f truncatedFile) ReadAt(p []byte, at int64) (int, error) {
+	return io.NewSectionReader(f.File, 0, f.fs.size.Load()).ReadAt(p, at)
 }
 
 // A range is intact again after a new ingest, whether the damage lies inside it or at its boundary, where

@@ -171,6 +171,9 @@ func (d *disk) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	if isBlob(name) && d.mine(name) {
 		return d.openBlob(f, name)
 	}
+	if strings.HasSuffix(name, tableSuffix) && d.mine(name) {
+		f = wholeTable{f}
+	}
 	return f, nil
 }
 
