@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -27,17 +28,20 @@ type batcher struct {
 	// dryRun omits the advice to skip the good rows, because an import that followed it would lack them.
 	dryRun bool
 
-	seen    seenKeys // belongs to the goroutine that reads
-	expired int64    // rows that were left out
-	written int64    // rows of the file that are done, skipped ones included
+	// seen and last, the previous row's key, belong to the goroutine that reads.
+	seen seenKeys
+	last []byte
+
+	expired int64 // rows that were left out
+	written int64 // rows of the file that are done, skipped ones included
 }
 
 // batch has consecutive rows of a file.
 type batch struct {
 	rows []rowfile.Row
-	// lines has the line of each row, and before is the number of rows above the first one.
-	lines  []int
+	// before is the number of rows above the first one, and line is the line of that one.
 	before int64
+	line   int
 	// end is the reason why no batch follows, or nil.
 	end error
 }
@@ -86,7 +90,7 @@ func (b *batcher) readAhead() (next func(context.Context) (batch, error)) {
 // read reads the batch that follows n rows.
 func (b *batcher) read(n int64) batch {
 	all := batch{rows: make([]rowfile.Row, 0, batchRows), before: n}
-	for bytes := 0; len(all.rows) < batchRows && bytes < batchBytes; n++ {
+	for size := 0; len(all.rows) < batchRows && size < batchBytes; n++ {
 		var row rowfile.Row
 		if row, all.end = b.next(n); all.end != nil {
 			break
@@ -95,8 +99,10 @@ func (b *batcher) read(n int64) batch {
 			all.before++
 			continue
 		}
-		all.lines = append(all.lines, b.rows.Line())
-		all.rows, bytes = append(all.rows, row), bytes+len(row.Key)+len(row.Value)
+		if len(all.rows) == 0 {
+			all.line = b.rows.Line()
+		}
+		all.rows, size = append(all.rows, row), size+len(row.Key)+len(row.Value)
 	}
 	return all
 }
@@ -115,11 +121,18 @@ func (b *batcher) next(n int64) (rowfile.Row, error) {
 	if isRepeated && err == nil && hasExpired(row, time.Now()) {
 		err = errExpiredRepetition
 	}
-	if err != nil {
+	if b.seen.sorted && err == nil && bytes.Compare(row.Key, b.last) < 0 {
+		err = errUnsorted
+	}
+	if b.last = row.Key; err != nil {
 		err = &rowfile.RowError{Row: int(n + 1), Line: b.rows.Line(), Err: err}
 	}
 	return row, err
 }
+
+var errUnsorted = errors.NewNoStackError(
+	"its key comes before that of the row above, and --ingest needs rows sorted by their keys; " +
+		"sort the file byte by byte, or leave --ingest out")
 
 // An expired row is left out, so the value that it replaces would stay.
 var errExpiredRepetition = errors.NewNoStackError(
@@ -175,7 +188,7 @@ func (b *batcher) write(ctx context.Context, all batch) error {
 	}
 	if err != nil {
 		return fmt.Errorf("%w; %s, rows %d to %d (from line %d on) may be or not: run again, with --skip %d to go on from there",
-			err, b.progress(), b.written+1, b.written+int64(len(all.rows)), all.lines[0], b.written)
+			err, b.progress(), b.written+1, b.written+int64(len(all.rows)), all.line, b.written)
 	}
 	b.written += int64(len(all.rows))
 	b.expired += int64(len(all.rows) - len(live))

@@ -151,7 +151,7 @@ func TestASilentPipeDelaysNoError(t *testing.T) {
 	})
 }
 
-func TestASilentPipeDelaysNoInterruptionOfSortedRows(t *testing.T) {
+func TestASilentPipeDelaysNoErrorOfSortedRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() {
@@ -159,6 +159,10 @@ func TestASilentPipeDelaysNoInterruptionOfSortedRows(t *testing.T) {
 			cancel()
 		}()
 		require.ErrorIs(t, checkSorted(ctx, newBatcher(&silentPipe{t: t, rows: 3}, nil)), context.Canceled)
+
+		b := newBatcher(&silentPipe{t: t, rows: 11}, nil) // its keys are decimal numbers
+		b.seen.sorted = true
+		require.ErrorContains(t, checkSorted(t.Context(), b), "row 10 (line 10): its key comes before")
 	})
 }
 
@@ -172,7 +176,7 @@ func TestTheOrderIsCheckedAcrossBatches(t *testing.T) {
 		check := func(text string) (rows int, _ error) {
 			b := newBatcher(rowfile.NewReader(strings.NewReader(text),
 				rowfile.Options{Format: rowfile.CSV, Plain: form.Text, Limit: 1 << 20}), nil)
-			b.skip, b.done = skip, func(n int, _ int64) { rows += n }
+			b.seen.sorted, b.skip, b.done = true, skip, func(n int, _ int64) { rows += n }
 			err := checkSorted(t.Context(), b)
 			return rows, err
 		}

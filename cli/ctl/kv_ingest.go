@@ -8,8 +8,6 @@ import (
 	"io"
 	"time"
 
-	"github.com/pingcap/errors"
-
 	"github.com/shoal-kv/shoal/cli/rowfile"
 	"github.com/shoal-kv/shoal/client/bulk"
 )
@@ -54,8 +52,8 @@ func (i *imports) load(ctx context.Context, b *batcher, chosen bool, waiting fun
 	return fmt.Errorf("%w; %s, and later ones may be: %s", err, b.progress(), again)
 }
 
-// sortedRows returns the rows of a file in strictly ascending order. Of several rows with the same key it
-// returns the last. No call may follow an error.
+// sortedRows returns the rows of a batcher that checks their order. Of several rows with the same key it
+// returns the last.
 type sortedRows struct {
 	nextBatch func(context.Context) (batch, error)
 	// batch has the rows that follow those already taken.
@@ -71,19 +69,11 @@ func (s *sortedRows) next(ctx context.Context) (_ bulk.Row, err error) {
 			}
 			continue
 		}
-		row, line, before := all.rows[0], all.lines[0], s.held
-		all.rows, all.lines, all.before = all.rows[1:], all.lines[1:], all.before+1
+		row, before := all.rows[0], s.held
+		all.rows, all.before = all.rows[1:], all.before+1
 		s.held = &bulk.Row{Key: row.Key, Value: row.Value}
-		if before == nil {
-			continue
-		}
-		switch bytes.Compare(row.Key, before.Key) {
-		case 1:
+		if before != nil && !bytes.Equal(row.Key, before.Key) {
 			return *before, nil
-		case -1:
-			return bulk.Row{}, &rowfile.RowError{Row: int(all.before), Line: line, Err: errors.New(
-				"its key comes before that of the row above, and --ingest needs rows sorted by their keys; " +
-					"sort the file byte by byte, or leave --ingest out")}
 		}
 	}
 	if s.batch.end == io.EOF && s.held != nil {
