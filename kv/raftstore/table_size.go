@@ -3,8 +3,9 @@ package raftstore
 import (
 	"bytes"
 	"cmp"
-	"errors"
+	stderrors "errors"
 
+	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/kv/engine"
@@ -51,7 +52,7 @@ func (s regionSize) farBelow(l *machine.SplitLimits) bool {
 func (t *tableSize) ofRegion(r *metapb.Region) (sum regionSize, ok bool, err error) {
 	for _, cf := range engine.DataCFs {
 		size, ok, err := t.ofRange(cf, engine.Range{Start: r.StartKey, End: rangeEnd(r)})
-		if errors.Is(err, errRefused) {
+		if stderrors.Is(err, errRefused) {
 			return regionSize{}, false, nil
 		}
 		if err != nil || !ok {
@@ -98,7 +99,7 @@ type probe struct {
 }
 
 // errRefused ends the probes when their pace has refused. On a slow disk, they would delay the store's stop.
-var errRefused = errors.New("the pace has refused")
+var errRefused = errors.NewNoStackError("the pace has refused")
 
 // probe reads the beginning of a range, or its end.
 func (t *tableSize) probe(cf engine.CF, r engine.Range, fromEnd bool) (p probe, err error) {
