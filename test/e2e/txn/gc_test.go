@@ -49,7 +49,7 @@ func TestClientsReadTheSafePoint(t *testing.T) {
 	require.Equal(t, map[string]string{"a": "2", "b": "2"}, read(t, client, "a", "b"))
 }
 
-// stored returns everything that a store has of a key.
+// stored returns everything that a store has of a key, or nil if its region has just changed.
 func stored(t *testing.T, client *txnkv.Client, key string) *kvrpcpb.MvccInfo {
 	bo := tikv.NewBackofferWithVars(context.Background(), int(patience.Milliseconds()), nil)
 	at, err := client.GetRegionCache().LocateKey(bo, []byte(key))
@@ -65,7 +65,7 @@ func awaitOneVersion(t *testing.T, client *txnkv.Client, keys ...string) {
 	for _, key := range keys {
 		require.Eventually(t, func() bool {
 			info := stored(t, client, key)
-			return info.Lock == nil && len(info.Writes) == 1
+			return info.GetLock() == nil && len(info.GetWrites()) == 1
 		}, patience, 100*time.Millisecond, key)
 	}
 }
