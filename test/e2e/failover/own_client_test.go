@@ -127,10 +127,11 @@ type lightLoad struct {
 	// The load begins a get and a transaction in each interval, whether or not the earlier ones have ended.
 	interval time.Duration
 
-	mu        sync.Mutex
-	longest   time.Duration
-	failures  []error
-	committed int
+	mu           sync.Mutex
+	longest      time.Duration
+	failures     []error
+	committed    int
+	undetermined int
 }
 
 func loadKey(n int) []byte { return fmt.Appendf(nil, "%06d", n) }
@@ -216,20 +217,23 @@ func (l *lightLoad) get(ctx context.Context) error {
 func (l *lightLoad) add(ctx context.Context) error {
 	first, second := loadKey(rand.N(loadKeys)), loadKey(rand.N(loadKeys))
 	err := l.db.Update(ctx, func(tx *shoal.Tx) error { return cmp.Or(tx.Add(first, 1), tx.Add(second, 1)) })
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	if err == nil {
-		l.mu.Lock()
-		defer l.mu.Unlock()
 		l.committed++
+	} else if errors.Is(err, shoal.ErrUndetermined) {
+		l.undetermined++
 	}
 	return err
 }
 
-// checkSum checks that each transaction has counted exactly once.
+// checkSum checks that each transaction has counted exactly once, or at most once if it was undetermined.
 func (l *lightLoad) checkSum(t *testing.T) {
 	sum := 0
 	for row, err := range l.db.Scan(t.Context(), shoal.Range{End: loadKey(loadKeys)}) {
 		require.NoError(t, err)
 		sum += number(t, string(row.Value))
 	}
-	require.Equal(t, 2*l.committed, sum)
+	require.GreaterOrEqual(t, sum, 2*l.committed, "a commit is lost")
+	require.LessOrEqual(t, sum, 2*(l.committed+l.undetermined), "%d commits were undetermined", l.undetermined)
 }
