@@ -132,7 +132,7 @@ func (n *ndjsonReader) parse(text []byte) (row Row, err error) {
 	return row, errors.Annotate(err, "value")
 }
 
-// explainJSON says in a user's words why a line could not be decoded.
+// explainJSON returns an error that names why a line could not be decoded.
 func explainJSON(text []byte, err error) error {
 	if !utf8.Valid(text) || bytes.IndexByte(text, 0) >= 0 {
 		return errNotUTF8

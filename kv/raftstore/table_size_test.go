@@ -161,7 +161,7 @@ func TestProbesKeepTheirPace(t *testing.T) {
 	require.GreaterOrEqual(t, len(small), locks-1, "released locks may lie between any two locks")
 }
 
-// A store that stops refuses, and must not wait for a slow disk.
+// The pace refuses when the store stops, and the stop must not wait for a slow disk.
 func TestProbesEndWhenTheirPaceRefuses(t *testing.T) {
 	r := newLargeRegion(t)
 	data := &countedProbes{DB: r.db}

@@ -67,8 +67,8 @@ func readError(err error) error {
 	return err
 }
 
-// wholeTable is a table that is read. Pebble asks only for bytes that the table once had, but would treat
-// their loss as a failure of the system, and not as damage.
+// wholeTable reports a truncated table as damaged. Pebble would return io.EOF, and no repair would begin.
+// It never reads beyond the table's original size, so each short read is damage.
 type wholeTable struct{ vfs.File }
 
 func (f wholeTable) ReadAt(p []byte, at int64) (int, error) {
@@ -80,7 +80,7 @@ func (f wholeTable) ReadAt(p []byte, at int64) (int, error) {
 }
 
 func cutOff(p []byte, at int64) string {
-	return fmt.Sprintf("the file has lost its end, and lacks the %d bytes at %d", len(p), at)
+	return fmt.Sprintf("the file is truncated, and lacks the %d bytes at %d", len(p), at)
 }
 
 // tableDamaged is pebble's callback for damage that any of its reads finds.

@@ -252,7 +252,7 @@ func testDamageIsSurvived(t *testing.T, d *damagedDB) {
 	require.NoError(t, d.Close())
 }
 
-// A file can lose its end while it is open, after pebble has read its size and its footer.
+// A file can be truncated while it is open, after pebble has read its size and its footer.
 func TestATruncatedFileIsDamaged(t *testing.T) {
 	for _, suffix := range []string{".sst", ".blob"} {
 		t.Run(suffix, func(t *testing.T) {
@@ -268,7 +268,7 @@ func TestATruncatedFileIsDamaged(t *testing.T) {
 			fs.size.Store(int64(size / 2))
 			_, err = d.get(39)
 			require.True(t, engine.IsCorruption(err), "%v", err)
-			require.ErrorContains(t, err, "has lost its end")
+			require.ErrorContains(t, err, "is truncated")
 			require.Positive(t, d.told.Load())
 			got, err := d.get(5)
 			require.NoError(t, err)

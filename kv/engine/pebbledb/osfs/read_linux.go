@@ -46,7 +46,7 @@ type file struct {
 	raw syscall.RawConn
 }
 
-// ReadAt leaves each failure to the ordinary call, which knows how to report it.
+// ReadAt repeats a failed or short read with the ordinary call, which returns the usual errors.
 func (f *file) ReadAt(p []byte, at int64) (int, error) {
 	if atomic.LoadInt64(&f.fs.reads) >= f.fs.limit() && f.readWithoutProcessor(p, at) {
 		return len(p), nil

@@ -17,7 +17,7 @@ import (
 
 const fileSize = 10_000
 
-// open returns a file with random content, of whose reads a number may hold a processor.
+// open returns a file with random content. At most limit of its reads may hold a processor.
 func open(t *testing.T, limit int64) (_ *file, content []byte) {
 	content = make([]byte, fileSize)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(content)
@@ -29,7 +29,7 @@ func open(t *testing.T, limit int64) (_ *file, content []byte) {
 	return f.(*file), content
 }
 
-// slowFile has a disk whose reads end when the test says so.
+// slowFile blocks its reads until the test closes end.
 type slowFile struct {
 	vfs.File
 	begun, end chan struct{}
