@@ -1,9 +1,8 @@
 #!/usr/bin/env bash
 # Runs a measurement of the manual: make measure NAME=loads FLAGS="--turns 5". Measure on an idle machine.
 #
-#   benchmarks     the single loads of docs/reference/benchmarks.md, whose tables it rewrites; 55 minutes;
-#                  FLAGS=--help lists its flags
-#   postgresql     its transactions beside PostgreSQL, also with client-go's options; it rewrites nothing
+#   benchmarks     single loads beside pgbench and etcd; 55 minutes; FLAGS=--help lists its flags
+#   postgresql     its transactions, also with client-go's options
 #   shop           an application's twelve loads beside PostgreSQL and MongoDB, or beside another build; 20 minutes;
 #                  FLAGS=--help explains it
 #   bulk           import, export, backup, restore and a watch's catch-up beside COPY and pg_dump, with 100,000 and
@@ -51,13 +50,12 @@ benchmarks | postgresql | regions | guards | aged | network | growth | encryptio
 	;;
 esac
 case $name in
-benchmarks) WRITE_PAGE=1 tools/bench/benchmarks.sh "$@" ;;
 postgresql)
 	tools/bench/benchmarks.sh --only 'bank|get|scan|ten-keys|add' --modes yes --results bin/postgresql.jsonl "$@"
 	;;
 regions) tools/bench/benchmarks.sh --only 'large-bank.*|txn-200|raw-500|raw-3000' --results bin/regions.jsonl "$@" ;;
 aged) tools/bench/benchmarks.sh --only 'aged-.*' --results bin/aged.jsonl "$@" ;;
-guards | network | scale | http | leases | shop | bulk | counts | shares) "tools/bench/$name.sh" "$@" ;;
+benchmarks | guards | network | scale | http | leases | shop | bulk | counts | shares) "tools/bench/$name.sh" "$@" ;;
 cold)
 	[ $# -gt 0 ] || set -- shoal postgresql
 	CUSTOMERS=600000 CACHE=16 DELAY=1ms LOADS='^(get/64|get-20/16|transfer/64)$' tools/bench/shop.sh "$@"

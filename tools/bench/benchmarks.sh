@@ -1,19 +1,18 @@
 #!/usr/bin/env bash
-# Measures the loads of docs/reference/benchmarks.md, with the systems in turns, and prints their medians. It appends
-# each run to a file. `make measure NAME=benchmarks` sets WRITE_PAGE, with which the latest runs of each row in that
-# file replace the figures of the page.
+# Measures single loads, with the systems in turns. It appends each run to a file, and prints the medians of the last call
+# that has measured a load. Each system keeps three copies, and syncs two. A client begins an operation when its previous
+# one has ended, and chooses its keys uniformly. A transaction's latency covers all its attempts.
 #
 #   --only LOADS     a regular expression for whole names of loads: bank, get, scan, ten-keys, add, large-bank,
 #                    bank-2ms, bank-60ms, lock, raw, aged-scan, aged-reverse, aged-1000, get-2ms, large-get, large-list,
-#                    large-million, txn-200 and raw-500, whose numbers count regions; these are the default. The page
-#                    does not show large-bank-2ms and raw-3000, nor the writes to aged keys: aged-bank, aged-mix and
-#                    aged-writers
+#                    large-million, txn-200 and raw-500, whose numbers count regions; these are the default. Further
+#                    ones are large-bank-2ms, raw-3000, and the writes to aged keys: aged-bank, aged-mix and aged-writers
 #   --turns N        runs of each row (default 5); 0 measures nothing, and uses the runs in the file
 #   --seconds N      measured time of a run (default 10)
 #   --warmup N       seconds before that, on the same connections (default 1)
 #   --clients N      concurrent clients, a multiple of 8 (default 64); the lock always has 64
-#   --modes yes      also measure bank and ten-keys with client-go's options, which are not in the page
-#   --baseline FILE  another build of shoal for the raw keys, the aged keys and the large loads, which is not in the page
+#   --modes yes      also measure bank and ten-keys with client-go's options
+#   --baseline FILE  another build of shoal for the raw keys, the aged keys and the large loads
 #   --accounts N     accounts of the large banks (default 5000000)
 #   --results FILE   the file of runs (default bin/benchmarks.jsonl)
 #
@@ -327,5 +326,5 @@ part raw raw
 part many_regions txn-200 raw-500 raw-3000
 part large_bank large-bank large-get large-list large-million
 part distant_large_bank large-bank-2ms
-go run ./tools/bench/benchpage ${WRITE_PAGE:+-write} "$results"
+go run ./tools/bench/medians "$results"
 [ $failures = 0 ] || fail "$failures runs have failed, and are missing from the figures."

@@ -2,12 +2,9 @@ package main
 
 import (
 	"encoding/json"
-	"fmt"
 	"io"
 	"os"
 	"slices"
-	"strings"
-	"text/tabwriter"
 
 	"github.com/pingcap/errors"
 )
@@ -19,12 +16,11 @@ type subject struct{ Load, System string }
 type run struct {
 	subject
 	// Began identifies the call of benchmarks.sh.
-	Began            int64
-	Seconds, Clients float64
-	Rate             float64
-	P99              float64 `json:"p99_ms"`
-	CPU              float64 `json:"cpu_us"`
-	RoundTrip        float64 `json:"round_trip_ms"`
+	Began     int64
+	Rate      float64
+	P99       float64 `json:"p99_ms"`
+	CPU       float64 `json:"cpu_us"`
+	RoundTrip float64 `json:"round_trip_ms"`
 	// Raft is the work of all stores for one operation.
 	Raft struct{ Messages, Frames, Entries, Syncs float64 }
 }
@@ -101,26 +97,4 @@ func (s series) median(of figure) float64 {
 		return 0
 	}
 	return (values[(n-1)/2] + values[n/2]) / 2
-}
-
-// summary lists all series, also those that the manual does not show.
-func (all results) summary() string {
-	var b strings.Builder
-	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(w, "load\tsystem\truns\tper second\tratio\tto baseline\tp99 ms\tCPU µs\tround trip ms\t"+
-		"messages\tframes\tentries\tsyncs\t")
-	byLoad := func(a, b series) int { return strings.Compare(a[0].Load, b[0].Load) }
-	for _, s := range slices.SortedStableFunc(slices.Values(all), byLoad) {
-		own := s[0].subject
-		toPeer := all.ratio(row{subject: own, peer: peerOf(own.Load)})
-		toBaseline := all.ratio(row{subject: own, peer: subject{own.Load, "baseline"}})
-		fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\t%s\t%s\t%s\t%s\t", own.Load, own.System, len(s), s.rates(), decimal(toPeer, 2),
-			decimal(toBaseline, 2), decimal(s.median(p99), 1), decimal(s.median(cpu), 0), decimal(s.median(roundTrip), 1))
-		for _, count := range []figure{messages, frames, entries, syncs} {
-			fmt.Fprintf(w, "%s\t", decimal(s.median(count), 2))
-		}
-		fmt.Fprintln(w)
-	}
-	_ = w.Flush() // a Builder does not fail
-	return b.String()
 }
