@@ -132,6 +132,10 @@ var bugs = []bug{
 		broken: `lo, hi = l.inProgress.apply, l.committed`,
 	},
 	{
+		name: "entry-that-reads-is-repeatable", pitfall: "S1", file: "kv/raftstore/steps.go",
+		old: `ok && round.Repeatable {`, broken: `ok && !round.Sync {`,
+	},
+	{
 		name: "applied-index-outside-the-batch", pitfall: "S1", file: "kv/raftstore/steps.go",
 		old: `	return batch.Commit(round.Sync)`,
 		broken: "\tearly := d.Data.NewBatch()\n\tfor _, m := range round.Mail {\n\t\tif a, ok := m.Mail.(apply.Applied); ok {\n" +

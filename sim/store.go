@@ -98,6 +98,7 @@ func newStore(c *Cluster, id uint64) *store {
 
 func (c *Cluster) newDisk(name string) *disk.Disk {
 	d := disk.New(c.w, name)
+	d.State.Defers = true
 	d.Spoilt = &c.rot.spoilt
 	return d
 }

@@ -11,9 +11,9 @@
 // engine is synced explicitly before the store relies on its data.
 //
 // Durability: after a synced commit, or after Sync has returned nil, all earlier commits are on disk. A crash
-// keeps a prefix of the later batches, each complete. A failed write or sync poisons the engine: every later
-// write fails too (PoisonedError), and the store must stop. It never retries an fsync. A read of damaged data
-// returns a CorruptionError, never wrong data.
+// keeps a prefix of the later batches, each complete, except as Repeatable allows. A failed write or sync
+// poisons the engine: every later write fails too (PoisonedError), and the store must stop. It never retries
+// an fsync. A read of damaged data returns a CorruptionError, never wrong data.
 //
 // A key is any sequence of bytes, also an empty one. A nil or empty upper bound means no bound: no key is
 // below the empty key, so an empty bound has no other meaning. Regions write their end in the same way.
@@ -168,6 +168,21 @@ type Batch interface {
 	// Close releases the batch.
 	Close() error
 }
+
+// Repeatable is a Batch whose caller can commit it again after a crash, as a store does from its raft log.
+// Not every engine's batch is Repeatable.
+type Repeatable interface {
+	// CommitRepeatable is Commit(false), except for the effect of a crash: the writes of the column families
+	// Lock and Local may fall back further than the others. They still keep a prefix of the batches, which
+	// includes each surviving batch of Commit. So the engine need not store a lock that is soon deleted.
+	//
+	// Commits that overlap in time must have different keys. With the first such commit, the keys of Local that
+	// begin with ReservedByte belong to the engine.
+	CommitRepeatable() error
+}
+
+// ReservedByte begins the keys of Local that an engine may use for repeatable commits.
+const ReservedByte = 0xff
 
 // Ingestion is sorted data that replaces ranges atomically: after a crash, either all the old data or all the
 // new data is there. When it is durable, all earlier commits are durable too.

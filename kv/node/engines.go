@@ -140,6 +140,7 @@ func (e *engines) openPebble(name string, cacheBytes int64, memTable config.Size
 	}
 	if name == stateDir {
 		opts.NewestCacheBytes, opts.FileReads = int(e.cfg.NewestCache()), &e.readers
+		opts.DeferredBytes = int(memTable / 4)
 		// A terabyte has about ten thousand tables, and to open one costs several reads in a row. Connections
 		// may take half of the descriptors.
 		opts.MaxOpenFiles = min(max(rpc.OpenFiles()/4, 1000), 100_000)

@@ -118,6 +118,9 @@ func (d *Disk) commit(round *apply.Effects, batch engine.Batch) error {
 	if batch.Size() == 0 {
 		return nil
 	}
+	if b, ok := batch.(engine.Repeatable); ok && round.Repeatable {
+		return b.CommitRepeatable()
+	}
 	return batch.Commit(round.Sync)
 }
 

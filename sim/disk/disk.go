@@ -223,6 +223,11 @@ func (b *tracedBatch) Commit(sync bool) error {
 	return b.Batch.Commit(sync)
 }
 
+func (b *tracedBatch) CommitRepeatable() error {
+	b.flush(false)
+	return b.Batch.(engine.Repeatable).CommitRepeatable()
+}
+
 func (b *tracedBatch) Reset() {
 	b.buf = b.buf[:0]
 	b.Batch.Reset()

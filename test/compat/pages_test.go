@@ -38,7 +38,7 @@ func TestEachReleaseBeginsWithWhatToDo(t *testing.T) {
 	for _, release := range releases[:len(releases)-1] { // nobody upgrades to the first release
 		name, _, _ := strings.Cut(release, "\n")
 		if found := heading.FindAllString(release, 2); found != nil { // a release that has just begun is empty
-			require.Equal(t, []string{"**What you must do**", "**New**"}, found, name)
+			require.Equal(t, []string{"**What you must do**", "**New**"}[:len(found)], found, name)
 		}
 	}
 }

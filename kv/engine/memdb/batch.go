@@ -77,12 +77,17 @@ func (b *batch) DeleteRange(cf engine.CF, start, end []byte) { b.add(opDeleteRan
 
 func (b *batch) Size() int { return b.size }
 
-func (b *batch) Commit(sync bool) error {
+func (b *batch) Commit(sync bool) error { return b.commit(commit{ops: b.ops}, sync) }
+
+// CommitRepeatable implements engine.Repeatable.
+func (b *batch) CommitRepeatable() error { return b.commit(commit{b.ops, b.db.Defers}, false) }
+
+func (b *batch) commit(c commit, sync bool) error {
 	if b.committed {
 		return engine.ErrCommitted
 	}
 	b.committed = true
-	return b.db.commit(b.ops, sync)
+	return b.db.commit(c, sync)
 }
 
 func (b *batch) Reset() { *b = batch{db: b.db} }

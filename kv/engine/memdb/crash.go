@@ -2,23 +2,39 @@ package memdb
 
 import (
 	"maps"
+	"slices"
 
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
 // Crash simulates a crash of the machine. It returns the engine in the state after the restart, and poisons
 // this one. Of the n batches that were committed since the last sync, the oldest keep(n) survive; keep must
-// return a number in 0..n.
+// return a number in 0..n. If the last of these defer writes, a second call chooses how many keep those.
 func (d *DB) Crash(keep func(n int) int) *DB {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	content := d.durable.clone()
-	for _, ops := range d.unsynced[:keep(len(d.unsynced))] {
-		content.apply(ops)
+	kept := d.unsynced[:keep(len(d.unsynced))]
+	whole := len(kept)
+	for whole > 0 && kept[whole-1].defers {
+		whole--
+	}
+	if whole < len(kept) {
+		whole += keep(len(kept) - whole)
+	}
+	for i, c := range kept {
+		if i >= whole {
+			c.ops = slices.DeleteFunc(slices.Clone(c.ops), isDeferred)
+		}
+		content.apply(c.ops)
 	}
 	_ = d.poison(ErrCrashed)
-	return newDB(content, d.checkpoints, d.tables)
+	next := newDB(content, d.checkpoints, d.tables)
+	next.Defers = d.Defers
+	return next
 }
+
+func isDeferred(o op) bool { return o.cf == engine.Lock || o.cf == engine.Local }
 
 // Durable returns a key's value that survives any crash, or nil if there is none. The caller must not change
 // it.
@@ -63,5 +79,7 @@ func (d *DB) Failed() bool {
 func (d *DB) Copy() *DB {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return newDB(d.now.clone(), make(map[string]*DB), maps.Clone(d.tables))
+	c := newDB(d.now.clone(), make(map[string]*DB), maps.Clone(d.tables))
+	c.Defers = d.Defers
+	return c
 }

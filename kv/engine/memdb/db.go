@@ -51,17 +51,26 @@ func (t *trees) clone() *trees {
 
 // DB is an open engine in memory.
 type DB struct {
+	// Defers lets a crash lose as much of repeatable commits as package engine allows. Set it before any use.
+	Defers bool
+
 	mu       sync.Mutex
-	now      *trees // the state that reads see
-	view     *trees // a clone of now that snapshots share; nil after a write
-	durable  *trees // the state that survives any crash
-	unsynced [][]op // the batches between durable and now
+	now      *trees   // the state that reads see
+	view     *trees   // a clone of now that snapshots share; nil after a write
+	durable  *trees   // the state that survives any crash
+	unsynced []commit // the batches between durable and now
 
 	failWrite, failSync error
 	poisoned            *engine.PoisonedError
 	closed              bool
 	checkpoints         map[string]*DB
 	tables              tables
+}
+
+// commit is a committed batch. If defers is set, a crash may lose its writes of Lock and Local alone.
+type commit struct {
+	ops    []op
+	defers bool
 }
 
 var _ engine.Engine = (*DB)(nil)
@@ -103,7 +112,7 @@ func (d *DB) ApproximateSize(cf engine.CF, start, end []byte) (uint64, error) {
 
 // Ingest reads all sources first. It changes nothing if one of them fails.
 func (d *DB) Ingest(in engine.Ingestion) error {
-	if err := d.commit(nil, false); err != nil {
+	if err := d.commit(commit{}, false); err != nil {
 		return err
 	}
 	ops, err := ingestOps(in)
@@ -111,7 +120,7 @@ func (d *DB) Ingest(in engine.Ingestion) error {
 		return errors.Annotate(err, "ingest")
 	}
 	if len(ops) > 0 {
-		if err := d.commit(ops, true); err != nil {
+		if err := d.commit(commit{ops: ops}, true); err != nil {
 			return err
 		}
 	}
@@ -176,22 +185,22 @@ func (d *DB) Close() error {
 	return err
 }
 
-// commit applies the batch, and syncs if sync is set. The engine keeps ops and their keys and values.
-func (d *DB) commit(ops []op, sync bool) error {
+// commit applies the batch, and syncs if sync is set. The engine keeps the keys and values.
+func (d *DB) commit(c commit, sync bool) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err := d.usable(); err != nil {
 		return err
 	}
-	if len(ops) > 0 {
+	if len(c.ops) > 0 {
 		if d.failWrite != nil {
 			return d.poison(d.failWrite)
 		}
-		d.now.apply(ops)
+		d.now.apply(c.ops)
 		d.view = nil
-		d.unsynced = append(d.unsynced, ops)
+		d.unsynced = append(d.unsynced, c)
 		if len(d.unsynced) > maxUnsynced {
-			d.durable.apply(d.unsynced[0])
+			d.durable.apply(d.unsynced[0].ops)
 			d.unsynced = d.unsynced[1:]
 		}
 	}

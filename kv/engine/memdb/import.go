@@ -96,7 +96,7 @@ func (d *DB) AddTables(names []string, also engine.Batch) error {
 	if err != nil {
 		return err
 	}
-	if err := d.commit(ops, true); err != nil {
+	if err := d.commit(commit{ops: ops}, true); err != nil {
 		return err
 	}
 	if also != nil {

@@ -17,9 +17,48 @@ type batch struct {
 	committed bool
 	sampler   sampler
 	deletes   [engine.NumCFs]uint32 // the number of deleted keys
+	// deferrable has the writes that are not in b, because the commit may defer them.
+	deferrable changeList
+	// locks is set if b adds locks.
+	locks bool
 }
 
+var _ engine.Repeatable = (*batch)(nil)
+
 func (b *batch) Put(cf engine.CF, key, value []byte) {
+	if b.db.defers(cf) {
+		b.deferrable.put(cf, key, value)
+	} else {
+		b.put(cf, key, value)
+	}
+}
+
+func (b *batch) Delete(cf engine.CF, key []byte) {
+	if b.db.defers(cf) {
+		b.deferrable.delete(cf, key)
+	} else {
+		b.delete(cf, key)
+	}
+}
+
+// deferNothing moves the deferrable writes to pebble's batch.
+func (b *batch) deferNothing() {
+	for _, c := range b.deferrable.sorted() {
+		b.add(c)
+		b.locks = b.locks || c.value != nil && engine.CF(c.key[0]) == engine.Lock
+	}
+	b.deferrable.reset()
+}
+
+func (b *batch) add(c change) {
+	if cf := engine.CF(c.key[0]); c.value == nil {
+		b.delete(cf, c.key[1:])
+	} else {
+		b.put(cf, c.key[1:], c.value)
+	}
+}
+
+func (b *batch) put(cf engine.CF, key, value []byte) {
 	op := b.b.SetDeferred(1+len(key), len(value))
 	op.Key[0] = byte(cf)
 	copy(op.Key[1:], key)
@@ -28,7 +67,7 @@ func (b *batch) Put(cf engine.CF, key, value []byte) {
 	b.sampler.add(cf, key, engine.Stored{Pairs: 1, Bytes: uint64(len(key) + len(value))})
 }
 
-func (b *batch) Delete(cf engine.CF, key []byte) {
+func (b *batch) delete(cf engine.CF, key []byte) {
 	op := b.b.DeleteDeferred(1 + len(key))
 	op.Key[0] = byte(cf)
 	copy(op.Key[1:], key)
@@ -38,6 +77,7 @@ func (b *batch) Delete(cf engine.CF, key []byte) {
 }
 
 func (b *batch) DeleteRange(cf engine.CF, start, end []byte) {
+	b.deferNothing()
 	b.ranges++
 	b.sampler.addRangeDelete(cf, start, end)
 	if len(end) == 0 { // up to the first key of the next column family
@@ -66,25 +106,54 @@ func must(err error) {
 
 func (b *batch) Size() int {
 	if b.b.Empty() {
-		return 0
+		return b.deferrable.size()
 	}
-	return b.b.Len()
+	return b.b.Len() + b.deferrable.size()
 }
 
 func (b *batch) Commit(sync bool) error {
-	if b.committed {
-		return engine.ErrCommitted
-	}
-	if err := b.db.usable(); err != nil {
+	if err := b.begin(); err != nil {
 		return err
 	}
-	b.committed = true
+	b.deferNothing()
 	if b.b.Empty() {
 		if sync {
 			return b.db.Sync() // pebble ignores an empty batch, but the sync must cover earlier commits
 		}
 		return nil
 	}
+	if err := b.db.writeBack(); err != nil {
+		return err
+	}
+	if b.locks {
+		defer b.db.addsLocks()()
+	}
+	return b.commit(sync)
+}
+
+// CommitRepeatable implements engine.Repeatable. The tree of deferred changes cannot delete a range.
+func (b *batch) CommitRepeatable() error {
+	if b.db.deferred == nil || b.ranges > 0 {
+		return b.Commit(false)
+	}
+	if err := b.begin(); err != nil {
+		return err
+	}
+	return b.db.deferred.commitRepeatable(b, b.deferrable.sorted())
+}
+
+// begin returns an error if the batch cannot be committed.
+func (b *batch) begin() error {
+	if b.committed {
+		return engine.ErrCommitted
+	}
+	err := b.db.usable()
+	b.committed = err == nil
+	return err
+}
+
+// commit commits pebble's batch, which is not empty.
+func (b *batch) commit(sync bool) error {
 	b.db.writes.Add(uint64(b.b.Count()))
 	end := b.db.announce(b.describe)
 	if err := b.b.Commit(b.db.writeOptions(sync)); err != nil {
@@ -113,7 +182,8 @@ func (b *batch) Commit(sync bool) error {
 
 func (b *batch) Reset() {
 	b.b.Reset()
-	b.ranges, b.committed, b.deletes = 0, false, [engine.NumCFs]uint32{}
+	b.deferrable.reset()
+	b.ranges, b.committed, b.locks, b.deletes = 0, false, false, [engine.NumCFs]uint32{}
 	b.sampler.samples = b.sampler.samples[:0]
 }
 

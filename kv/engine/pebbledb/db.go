@@ -5,7 +5,7 @@
 // tombstone (ingest.go). Failures are caught at the file system, below pebble, where they only poison the
 // engine (disk.go, fault.go). The durable length of every log is noted beside it, so that Open can
 // distinguish a damaged log from one that a crash has cut short (synced.go). One goroutine frees the space of
-// deleted data (reclaim.go).
+// deleted data (reclaim.go). Short-lived locks stay in memory (deferred.go).
 //
 // Open works in this order: it locks the directory, compares the logs and the manifest with the notes,
 // removes the tables of unfinished ingests, lets pebble recover, looks for the blob files, and checks whether
@@ -41,8 +41,9 @@ type DB struct {
 	// iterating is the context of iterators.
 	iterating context.Context
 
-	// newest is nil if the engine has no such cache.
+	// newest is nil if the engine has no such cache, and deferred if it defers no writes.
 	newest       *newest.Cache
+	deferred     *deferred
 	damage       damage
 	pin          pin
 	restDetector rest
@@ -102,6 +103,9 @@ func Open(opts Options) (*DB, error) {
 	d.cacheBytes.Store(opts.BlockCacheBytes)
 	if opts.NewestCacheBytes > 0 {
 		d.newest = newest.New(opts.NewestCacheBytes, d.readRecords)
+	}
+	if opts.DeferredBytes > 0 {
+		d.deferred = newDeferred()
 	}
 	err = d.prepare()
 	if err == nil {
@@ -249,14 +253,22 @@ func (d *DB) writeOptions(sync bool) *pebble.WriteOptions {
 const keptBatch = 4 << 20
 
 // NewBatch returns an empty batch. Its buffer comes from pebble's pool, and Close returns it.
-func (d *DB) NewBatch() engine.Batch {
+func (d *DB) NewBatch() engine.Batch { return d.newBatch() }
+
+func (d *DB) newBatch() *batch {
 	return &batch{db: d, b: d.pdb.NewBatch(pebble.WithMaxRetainedSizeBytes(keptBatch))}
 }
 
 // NewSnapshot returns a snapshot of the present state.
-func (d *DB) NewSnapshot() engine.Snapshot {
+func (d *DB) NewSnapshot() engine.Snapshot { return d.newSnapshot() }
+
+func (d *DB) newSnapshot() *snapshot {
 	s := &snapshot{db: d, healed: d.damage.healed.done.Load(), replaced: d.damage.replaced.Load(), newest: d.newest.View()}
-	s.snap = d.pin.newSnapshot(d.pdb) // after the counters
+	if d.deferred == nil {
+		s.snap = d.pin.newSnapshot(d.pdb) // after the counters
+	} else {
+		s.snap, s.deferred = d.deferred.newSnapshot(d)
+	}
 	return s
 }
 
@@ -266,8 +278,8 @@ func (d *DB) Sync() error {
 	if err := d.usable(); err != nil {
 		return err
 	}
-	if d.opts.UnsafeNoSync {
-		return nil
+	if err := d.writeBack(); err != nil || d.opts.UnsafeNoSync {
+		return err
 	}
 	if err := d.pdb.LogData(nil, pebble.Sync); err != nil {
 		d.fault.fail(err)
@@ -279,6 +291,9 @@ func (d *DB) Sync() error {
 // directory; on the same file system the links cost little. A failed checkpoint does not poison the engine.
 func (d *DB) Checkpoint(dir string) error {
 	if err := d.usable(); err != nil {
+		return err
+	}
+	if err := d.writeBack(); err != nil {
 		return err
 	}
 	err := d.pdb.Checkpoint(dir, pebble.WithFlushedWAL())
@@ -296,6 +311,9 @@ func (d *DB) Checkpoint(dir string) error {
 func (d *DB) Close() error {
 	if d.closed.Swap(true) {
 		return engine.ErrClosed
+	}
+	if d.fault.err() == nil {
+		_ = d.writeBack() // an error poisons the engine
 	}
 	d.disk.serving.Store(false)
 	d.reclaim.close()

@@ -163,6 +163,7 @@ func (d *DB) AddTables(names []string, also engine.Batch) error {
 	if err != nil {
 		return err
 	}
+	defer d.addsLocks()()
 	end := d.announce(describeAny)
 	err = d.pdb.Ingest(context.Background(), links)
 	if d.opts.SurviveDamage && isDamage(err) {

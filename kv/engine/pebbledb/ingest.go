@@ -245,6 +245,7 @@ func (s *staged) Commit(also engine.Batch) error {
 		if err := d.Sync(); err != nil {
 			return err
 		}
+		defer d.addsLocks()()
 		var err error
 		damaged, end := d.damagedIn(s.replace), d.announce(s.describe)
 		if !damaged {

@@ -57,6 +57,9 @@ type Options struct {
 	BlockCacheBytes int64
 	// NewestCacheBytes limits the cache of newest changes, which serves the scans of transactions. 0 means none.
 	NewestCacheBytes int
+	// DeferredBytes is the size of the repeatable commits after which their deferred writes reach pebble. It
+	// limits their memory, and the work that a crash causes. 0 means that no write is deferred.
+	DeferredBytes int
 	// MemTableBytes is the size at which a memtable is flushed. The default is 16 MiB. Larger ones save
 	// compactions, and lengthen the start after a crash. A new engine starts with smaller ones.
 	MemTableBytes int

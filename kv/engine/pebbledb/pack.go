@@ -86,14 +86,17 @@ func (p *packing) lane(s *snapshot, part keyrange.Range, to engine.TableSink) (p
 
 // eachIn calls do for every pair of a part, with pebble's keys.
 func (s *snapshot) eachIn(part keyrange.Range, do func(key, value []byte) error) error {
-	it, err := s.iterate(part)
+	cf := engine.CF(part.Start[0])
+	it, err := s.NewIterator(cf, engine.IterOptions{Lower: part.Start[1:], Upper: part.End[1:]})
 	if err != nil {
 		return err
 	}
-	for more := it.First(); more && err == nil; more = it.Next() {
-		err = do(it.Key(), it.Value())
+	var key []byte
+	for more := it.SeekGE(nil); more && err == nil; more = it.Next() {
+		key = appendKey(key[:0], cf, it.Key())
+		err = do(key, it.Value())
 	}
-	return firstError(err, s.readError(it.Close()))
+	return firstError(err, it.Close())
 }
 
 // halvedFrom is the size of tables above which a range is halved. Tests use a smaller one.

@@ -57,6 +57,9 @@ func eachKind(t *testing.T, suite func(*testing.T, enginetest.Harness)) {
 		"Memory":        {options: func() pebbledb.Options { return pebbledb.Options{Dir: "/db", FS: vfs.NewMem()} }},
 		"TinyMemTables": {options: tinyMemTables},
 		"ValuesApart":   {options: tinyMemTables, apart: true},
+		"Deferring": {options: func() pebbledb.Options {
+			return pebbledb.Options{Dir: "/db", FS: vfs.NewMem(), DeferredBytes: 1 << 10}
+		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p.t, p.where = t, map[engine.Engine]pebbledb.Options{}

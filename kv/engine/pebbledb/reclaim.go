@@ -173,6 +173,7 @@ func (d *DB) reclaimPass(ctx context.Context) (again bool) {
 	if d.usable() != nil || d.opts.ShortLived && !full && !d.restDetector.resting.Load() {
 		return false
 	}
+	d.surveyLocks(ctx)
 	d.pin.drop()
 	if full {
 		d.disk.dropSpare()

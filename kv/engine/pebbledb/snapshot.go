@@ -13,8 +13,9 @@ import (
 )
 
 type snapshot struct {
-	db   *DB
-	snap *pebble.Snapshot
+	db       *DB
+	snap     *pebble.Snapshot
+	deferred deferredView
 	// healed is the number of ranges cut out of damaged tables before the snapshot.
 	healed int64
 	// replaced is the number of replacements of damaged ranges before the snapshot.
@@ -33,11 +34,25 @@ func (s *snapshot) Get(cf engine.CF, key []byte) ([]byte, error) { return s.GetI
 // GetInto is Get with the copy at the beginning of room, if it fits (storage.GetInto).
 func (s *snapshot) GetInto(room []byte, cf engine.CF, key []byte) ([]byte, error) {
 	buf := s.db.getBuf()
+	defer s.db.putBuf(buf)
 	*buf = appendKey((*buf)[:0], cf, key)
+	if s.db.defers(cf) {
+		value, known, err := s.getDeferred(*buf)
+		switch {
+		case err != nil || known && value == nil:
+			return nil, err
+		case known:
+			return copyInto(room, value), nil
+		}
+	}
+	return s.getStored(room, *buf)
+}
+
+// getStored reads a key with its column family's byte from pebble.
+func (s *snapshot) getStored(room, key []byte) ([]byte, error) {
 	s.searches.Add(1)
-	value, closer, err := s.snap.Get(*buf)
-	healed := s.db.damage.healed.check(s.healed, *buf, nil)
-	s.db.putBuf(buf)
+	value, closer, err := s.snap.Get(key)
+	healed := s.db.damage.healed.check(s.healed, key, nil)
 	switch {
 	case errors.Is(err, pebble.ErrNotFound):
 		return nil, healed
@@ -46,18 +61,22 @@ func (s *snapshot) GetInto(room []byte, cf engine.CF, key []byte) ([]byte, error
 	case healed != nil:
 		return nil, firstError(healed, closer.Close())
 	}
-	var out []byte
-	if n := len(value); room != nil && n <= len(room) {
-		out = room[:n:n]
-		copy(out, value)
-	} else {
-		out = make([]byte, len(value))
-		copy(out, value)
-	}
+	out := copyInto(room, value)
 	if err := closer.Close(); err != nil { // also the error of a value in a damaged blob file
 		return nil, s.readError(err)
 	}
 	return out, nil
+}
+
+// copyInto returns a copy that is not nil, at the beginning of room if it fits.
+func copyInto(room, value []byte) []byte {
+	if n := len(value); room != nil && n <= len(room) {
+		copy(room, value)
+		return room[:n:n]
+	}
+	out := make([]byte, len(value))
+	copy(out, value)
+	return out
 }
 
 func (s *snapshot) NewIterator(cf engine.CF, opts engine.IterOptions) (engine.Iterator, error) {
@@ -80,6 +99,9 @@ func (s *snapshot) NewIterator(cf engine.CF, opts engine.IterOptions) (engine.It
 	if !opts.KeyByKey {
 		both := bytes.Clone(*buf)
 		i.bounds = keyrange.Range{Start: both[:n:n], End: both[n:]}
+	}
+	if s.db.defers(cf) {
+		return s.merge(i)
 	}
 	return i, nil
 }

@@ -116,7 +116,7 @@ type Results struct {
 
 // Machine turns committed entries into engine batches. A batch contains many plain writes of any regions, or
 // the writes of exactly one admin entry, install or destruction. It also contains the new applied index
-// (S1: after a crash, entries must not be applied twice or never).
+// (S1: after a crash, no entry may be skipped).
 type Machine struct {
 	storeID  uint64
 	appliers map[uint64]*applier
@@ -138,6 +138,9 @@ type Effects struct {
 	Err error
 	// Sync is true if the batch must be durable.
 	Sync bool
+	// Repeatable is true if the batch has only plain writes, with their applied indexes. These read no data, so
+	// they may be applied again to data that already has them, or later ones (S1).
+	Repeatable bool
 	// Install is the received snapshot whose data is written with the batch.
 	Install *Installation
 	// Lookup requests the expiry times of these keys' values, 0 for a value that never expires or does not
@@ -207,7 +210,7 @@ func (m *Machine) Restore(
 
 // Handle fills the empty batch with the first part of the work, and returns the rest for the next batch.
 func (m *Machine) Handle(tasks []Work, unsorted engine.Batch) (Effects, []Work) {
-	var round Effects
+	round := Effects{Repeatable: true}
 	m.sorted.Batch, m.sorted.ranges = unsorted, 0
 	batch := &m.sorted
 	for len(tasks) > 0 && batch.Size() < maxBatch {
@@ -264,6 +267,7 @@ func (m *Machine) Handle(tasks []Work, unsorted engine.Batch) (Effects, []Work) 
 		if len(m.dirty) > 0 || batch.Size() > 0 || round.hasOutput() {
 			break // an install or destruction has a batch of its own, so InstallFailed undoes nothing else
 		}
+		round.Repeatable = false
 		if m.lowerAppliedIndex(&round, t, batch) {
 			break
 		}
@@ -322,6 +326,7 @@ func (m *Machine) applyEntries(round *Effects, t *Work, batch engine.Batch) (res
 			callers, waiting = waiting[0].Done, waiting[1:]
 		}
 		m.markDirty(a)
+		round.Repeatable = round.Repeatable && !admin && a.recover == nil
 		answered := len(round.Reply)
 		if round.Err = a.applyEntry(round, e, callers, batch); round.Err != nil {
 			round.Reply = round.Reply[:answered] // the entry is not applied, and its callers keep waiting
