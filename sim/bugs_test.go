@@ -136,11 +136,15 @@ var bugs = []bug{
 		old: `ok && round.Repeatable {`, broken: `ok && !round.Sync {`,
 	},
 	{
+		name: "start-repeats-no-write", pitfall: "S1", file: "kv/raftstore/repeat.go",
+		old: `reached <= r.Apply.AppliedIndex {`, broken: `reached > 0 {`,
+	},
+	{
 		name: "applied-index-outside-the-batch", pitfall: "S1", file: "kv/raftstore/steps.go",
-		old: `	return batch.Commit(round.Sync)`,
+		old: `	if b, ok := batch.(engine.Repeatable)`,
 		broken: "\tearly := d.Data.NewBatch()\n\tfor _, m := range round.Mail {\n\t\tif a, ok := m.Mail.(apply.Applied); ok {\n" +
 			"\t\t\tb, _ := apply.State(a.Results.Applied, a.Results.Truncated).Marshal()\n\t\t\tearly.Put(engine.Local, keys.ApplyState(a.RegionID), b)\n\t\t}\n\t}\n" +
-			"\t_ = early.Commit(false)\n\treturn batch.Commit(round.Sync)",
+			"\t_ = early.Commit(false)\n\tif b, ok := batch.(engine.Repeatable)",
 	},
 	{
 		name: "callback-by-index-only", pitfall: "S12", file: "kv/raftstore/machine/op_write.go",

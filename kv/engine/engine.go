@@ -21,6 +21,7 @@ package engine
 
 import (
 	"bytes"
+	"iter"
 
 	"github.com/pingcap/errors"
 
@@ -172,13 +173,16 @@ type Batch interface {
 // Repeatable is a Batch whose caller can commit it again after a crash, as a store does from its raft log.
 // Not every engine's batch is Repeatable.
 type Repeatable interface {
-	// CommitRepeatable is Commit(false), except for the effect of a crash: the writes of the column families
-	// Lock and Local may fall back further than the others. They still keep a prefix of the batches, which
-	// includes each surviving batch of Commit. So the engine need not store a lock that is soon deleted.
+	// CommitRepeatable is Commit(false), except that the engine may defer the writes of the column families Lock
+	// and Local, and so need not store a lock that is soon deleted. A crash keeps a prefix of the deferred
+	// writes, which reaches at least to the last surviving Commit, but may be shorter than that of the others.
 	//
-	// Commits that overlap in time must have different keys. With the first such commit, the keys of Local that
-	// begin with ReservedByte belong to the engine.
-	CommitRepeatable() error
+	// notes are pairs of Local that show the caller what it must repeat. The engine does not defer them, and may
+	// omit them if a crash cannot keep a part of this batch alone. No repeatable batch may write their keys.
+	//
+	// Commits that overlap in time must have different keys. The keys of Local that begin with ReservedByte
+	// belong to the engine.
+	CommitRepeatable(notes iter.Seq2[[]byte, []byte]) error
 }
 
 // ReservedByte begins the keys of Local that an engine may use for repeatable commits.

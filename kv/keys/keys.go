@@ -26,6 +26,8 @@
 // The layout is TinyKV's. Shoal adds the install marker, the time for which votes are held, the starts, the
 // kind of data and the safe point.
 //
+// The engine itself may use keys that begin with engine.ReservedByte.
+//
 // The package only computes on byte slices: it has no state and no dependencies.
 package keys
 

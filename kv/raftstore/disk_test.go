@@ -93,6 +93,60 @@ func TestAppliedIndexTravelsWithData(t *testing.T) {
 	}
 }
 
+// S1: a crash keeps the records of some entries, and the locks of fewer. The start applies the difference.
+func TestAStartRepeatsTheWritesWhoseLocksAreLost(t *testing.T) {
+	const entries = 4
+	// Entry n locks the key n, and commits the one before.
+	key := func(n int) []byte { return fmt.Appendf(nil, "k%d", n) }
+	var log []eraftpb.Entry
+	for n := 1; n <= entries; n++ {
+		body := entry.AppendOp(nil, entry.Put, engine.Lock, key(n), []byte("lock"))
+		body = entry.AppendOp(body, entry.Delete, engine.Lock, key(n-1), nil)
+		body = entry.AppendOp(body, entry.Put, engine.Write, key(n-1), []byte("record"))
+		e := put(logstore.InitIndex+uint64(n), "")
+		e.Data = entry.Encode(entry.Part{Kind: entry.Write, Epoch: entry.Epoch{Version: 1, ConfVer: 1}, Body: body})
+		log = append(log, e)
+	}
+	crashed := func(logged, records, locks int) (*raftstore.Disk, machine.StoreState) {
+		d := newDisk()
+		d.state.Defers = true
+		open := d.open(t)
+		require.NoError(t, raftstore.WriteFirstRegion(open, firstRegion(), false))
+		require.NoError(t, open.RaftLog.Write([]logstore.Update{{
+			RegionID: 1, Entries: log[:logged], Sync: true, State: &raft_serverpb.RaftLocalState{
+				HardState: &eraftpb.HardState{Term: 6, Commit: logstore.InitIndex}, LastIndex: log[logged-1].Index,
+			},
+		}}))
+		found, err := open.Load(1)
+		require.NoError(t, err)
+		m := machine.NewApplyMachine(1, found)
+		for i := range log {
+			applyAll(t, open, m, apply.Work{RegionID: 1, PeerID: 2, Entries: log[i : i+1]})
+		}
+		kept := []int{records, locks}
+		d.state = d.state.Crash(func(int) (n int) { n, kept = kept[0], kept[1:]; return n })
+		open = d.open(t)
+		found, err = open.Load(1)
+		require.NoError(t, err)
+		return open, found
+	}
+	for records := 1; records <= entries; records++ {
+		for locks := range records + 1 {
+			open, found := crashed(entries, records, locks)
+			require.EqualValues(t, logstore.InitIndex+records, found.Regions[0].Apply.AppliedIndex)
+			snap := open.Data.NewSnapshot()
+			for n := range entries + 1 {
+				lock, err := snap.Get(engine.Lock, key(n))
+				require.NoError(t, err)
+				require.Equal(t, n == records, lock != nil, "key %d of %d, after %d locks", n, records, locks)
+			}
+		}
+	}
+	_, found := crashed(2, entries, 0)
+	state := found.Regions[0].Raft
+	require.Greater(t, state.HardState.Commit, state.LastIndex, "a log that lacks such entries stops the start")
+}
+
 // S1: a restart refuses engines that contradict each other, and does not serve from them.
 func TestRestoreRefusesTornState(t *testing.T) {
 	raftState := func(term, commit, last uint64) *raft_serverpb.RaftLocalState {

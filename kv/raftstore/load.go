@@ -16,8 +16,9 @@ import (
 )
 
 // Load reads the state that the store had when it stopped, and finishes operations that a crash interrupted:
-// the installation of snapshots that are in the data engine but whose log was not reset, and the destruction
-// of peers. It deletes all snapshot files: a received snapshot is either in the engine or will be sent again.
+// the installation of snapshots that are in the data engine but whose log was not reset, writes whose locks
+// were only in memory, and the destruction of peers. It deletes all snapshot files: a received snapshot is
+// either in the engine or will be sent again.
 func (d *Disk) Load(storeID uint64) (machine.StoreState, error) {
 	found := machine.StoreState{
 		Tombstones: make(map[uint64]rules.Tombstone), VoteOnlyStates: make(map[uint64]*raft_serverpb.RaftLocalState),
@@ -159,7 +160,15 @@ func (d *Disk) loadRegion(storeID uint64, snap engine.Snapshot, s *raft_serverpb
 	if r.Raft == nil {
 		return r, errors.Errorf("region %d: has data but no raft state: the raft log is lost", s.Region.Id)
 	}
-	return r, d.loadLog(&r)
+	if err := d.loadLog(&r); err != nil {
+		return r, err
+	}
+	if repeated, err := d.repeatWrites(storeID, snap, &r); err != nil || !repeated {
+		return r, err
+	}
+	after := d.Data.NewSnapshot()
+	defer func() { _ = after.Close() }()
+	return d.loadRegion(storeID, after, s)
 }
 
 // ownPeer returns this store's peer of a region whose data is on the store. If the peer was removed, but is

@@ -119,7 +119,7 @@ func (d *Disk) commit(round *apply.Effects, batch engine.Batch) error {
 		return nil
 	}
 	if b, ok := batch.(engine.Repeatable); ok && round.Repeatable {
-		return b.CommitRepeatable()
+		return b.CommitRepeatable(reachedBy(round))
 	}
 	return batch.Commit(round.Sync)
 }

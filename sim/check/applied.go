@@ -198,7 +198,7 @@ func (r *regionRecord) caughtUp(p *peer, term uint64) bool {
 // stores.
 func (c *Checker) State(id, region, index, sum uint64) {
 	rec := c.region(region)
-	if index < max(rec.torn[id], rec.lowered[id], rec.repeated) {
+	if index < max(rec.torn[id], rec.lowered[id]) {
 		return
 	}
 	delete(rec.torn, id)

@@ -120,9 +120,6 @@ type regionRecord struct {
 	// lowered is, by store, the last index that damaged data may contain while a snapshot is about to replace
 	// it. The applied index is lowered first (lowerAppliedIndex in package apply).
 	lowered map[uint64]uint64
-	// repeated is the last index whose writes a crash may have kept without the applied index (S1). A snapshot
-	// may copy such data, so no replica's data counts below this index.
-	repeated uint64
 	// committed is the highest commit index that any peer has shown.
 	committed uint64
 	shapes    map[epoch]*metapb.Region
@@ -187,10 +184,6 @@ func (c *Checker) found(st *store, f *Found) {
 // Killed records the end of a store's process.
 func (c *Checker) Killed(id uint64) {
 	if st := c.stores[id]; st != nil {
-		for region, p := range st.peers { // order-free: each region has its own record
-			rec := c.region(region)
-			rec.repeated = max(rec.repeated, p.given)
-		}
 		st.peers = make(map[uint64]*peer)
 	}
 }

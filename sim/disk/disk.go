@@ -4,6 +4,7 @@ package disk
 
 import (
 	"encoding/binary"
+	"iter"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -223,9 +224,9 @@ func (b *tracedBatch) Commit(sync bool) error {
 	return b.Batch.Commit(sync)
 }
 
-func (b *tracedBatch) CommitRepeatable() error {
+func (b *tracedBatch) CommitRepeatable(notes iter.Seq2[[]byte, []byte]) error {
 	b.flush(false)
-	return b.Batch.(engine.Repeatable).CommitRepeatable()
+	return b.Batch.(engine.Repeatable).CommitRepeatable(notes)
 }
 
 func (b *tracedBatch) Reset() {

@@ -2,6 +2,8 @@ package memdb
 
 import (
 	"bytes"
+	"iter"
+	"slices"
 
 	"github.com/pingcap/errors"
 
@@ -14,6 +16,7 @@ const (
 	opPut opKind = iota
 	opDelete
 	opDeleteRange
+	opNote // a put that is never deferred
 )
 
 // op is one write. For a range, key is its start and value its end; an empty end means the end of the column
@@ -27,7 +30,7 @@ type op struct {
 func (t *trees) apply(ops []op) {
 	for _, o := range ops {
 		switch o.kind {
-		case opPut:
+		case opPut, opNote:
 			t[o.cf].ReplaceOrInsert(pair{o.key, o.value})
 		case opDelete:
 			t[o.cf].Delete(pair{key: o.key})
@@ -80,7 +83,16 @@ func (b *batch) Size() int { return b.size }
 func (b *batch) Commit(sync bool) error { return b.commit(commit{ops: b.ops}, sync) }
 
 // CommitRepeatable implements engine.Repeatable.
-func (b *batch) CommitRepeatable() error { return b.commit(commit{b.ops, b.db.Defers}, false) }
+func (b *batch) CommitRepeatable(notes iter.Seq2[[]byte, []byte]) error {
+	if b.db.Defers && slices.ContainsFunc(b.ops, func(o op) bool { return !isDeferred(o) }) {
+		for key, value := range notes {
+			b.add(opNote, engine.Local, key, value)
+		}
+	}
+	return b.commit(commit{b.ops, b.db.Defers}, false)
+}
+
+func isDeferred(o op) bool { return o.kind != opNote && (o.cf == engine.Lock || o.cf == engine.Local) }
 
 func (b *batch) commit(c commit, sync bool) error {
 	if b.committed {

@@ -34,8 +34,6 @@ func (d *DB) Crash(keep func(n int) int) *DB {
 	return next
 }
 
-func isDeferred(o op) bool { return o.cf == engine.Lock || o.cf == engine.Local }
-
 // Durable returns a key's value that survives any crash, or nil if there is none. The caller must not change
 // it.
 func (d *DB) Durable(cf engine.CF, key []byte) []byte {

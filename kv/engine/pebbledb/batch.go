@@ -2,6 +2,7 @@ package pebbledb
 
 import (
 	"bytes"
+	"iter"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -132,12 +133,17 @@ func (b *batch) Commit(sync bool) error {
 }
 
 // CommitRepeatable implements engine.Repeatable. The tree of deferred changes cannot delete a range.
-func (b *batch) CommitRepeatable() error {
+func (b *batch) CommitRepeatable(notes iter.Seq2[[]byte, []byte]) error {
 	if b.db.deferred == nil || b.ranges > 0 {
 		return b.Commit(false)
 	}
 	if err := b.begin(); err != nil {
 		return err
+	}
+	if !b.b.Empty() {
+		for key, value := range notes {
+			b.put(engine.Local, key, value)
+		}
 	}
 	return b.db.deferred.commitRepeatable(b, b.deferrable.sorted())
 }

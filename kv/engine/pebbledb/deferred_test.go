@@ -25,11 +25,13 @@ func openDeferring(t require.TestingT, fs vfs.FS, deferredBytes int) *DB {
 	return db
 }
 
+func noNotes(func(key, value []byte) bool) {}
+
 // repeat commits a repeatable batch.
 func repeat(db *DB, fill func(engine.Batch)) error {
 	b := db.newBatch()
 	fill(b)
-	return firstError(b.CommitRepeatable(), b.Close())
+	return firstError(b.CommitRepeatable(noNotes), b.Close())
 }
 
 func valueOf(t require.TestingT, s engine.Snapshot, cf engine.CF, key string) []byte {
@@ -229,7 +231,7 @@ func (m *deferredModel) fill(t *rapid.T) *batch {
 
 func (m *deferredModel) repeatable(t *rapid.T) {
 	b := m.fill(t)
-	require.NoError(t, firstError(b.CommitRepeatable(), b.Close()))
+	require.NoError(t, firstError(b.CommitRepeatable(noNotes), b.Close()))
 }
 
 func (m *deferredModel) commit(t *rapid.T) {
@@ -241,7 +243,7 @@ func (m *deferredModel) commit(t *rapid.T) {
 func (m *deferredModel) openCommit(t *rapid.T) {
 	before, f, b := m.now(), m.db.deferred, m.fill(t)
 	if b.ranges > 0 {
-		require.NoError(t, firstError(b.CommitRepeatable(), b.Close()))
+		require.NoError(t, firstError(b.CommitRepeatable(noNotes), b.Close()))
 		return
 	}
 	open := f.open(b.deferrable.sorted())

@@ -28,6 +28,9 @@ const erasePoll = 200 * time.Millisecond
 // deletes nothing itself. It waits for the snapshots that are open, and fails on a full disk. It returns the
 // numbers of the blob files that may still have such values, for RewriteBlobs.
 func (d *DB) Erase(ctx context.Context, ranges []engine.Range) (blobs []uint64, err error) {
+	if err := d.Sync(); err != nil { // the deletions of locks may be deferred
+		return nil, err
+	}
 	if err := d.awaitSnapshots(ctx); err != nil {
 		return nil, err
 	}

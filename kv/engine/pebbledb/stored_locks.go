@@ -82,19 +82,23 @@ func (d *DB) addsLocks() (end func()) {
 	return func() { count(-1) }
 }
 
-// surveyLocks replaces the filter if that is due.
+// surveyLocks replaces the filter if that is due. It never waits for a write-back, which may be waiting for a
+// compaction that only the reclaimer can allow.
 func (d *DB) surveyLocks(ctx context.Context) {
 	f := d.deferred
 	if f == nil {
 		return
 	}
-	f.writer.Lock()
+	if !f.writer.TryLock() {
+		d.reclaim.soon()
+		return
+	}
 	if !f.survey.due() {
 		f.writer.Unlock()
 		return
 	}
 	next := new(lockFilter)
-	f.survey.next, f.survey.written = next, 0
+	f.survey.next = next
 	f.writer.Unlock()
 
 	found, snap := 0, d.newSnapshot()
@@ -108,9 +112,12 @@ func (d *DB) surveyLocks(ctx context.Context) {
 	}
 	err = firstError(err, snap.Close()) // readers report damage, and a later survey tries again
 
-	f.writer.Lock()
+	if !f.writer.TryLock() {
+		d.reclaim.soon()
+		return
+	}
 	defer f.writer.Unlock()
-	if f.survey.found = found; err == nil && f.survey.next == next {
+	if f.survey.found, f.survey.written = found, 0; err == nil && f.survey.next == next {
 		f.survey.stored = next
 		f.show(func(v *deferredView) { v.stored = next })
 	}

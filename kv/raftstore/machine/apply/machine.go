@@ -116,7 +116,7 @@ type Results struct {
 
 // Machine turns committed entries into engine batches. A batch contains many plain writes of any regions, or
 // the writes of exactly one admin entry, install or destruction. It also contains the new applied index
-// (S1: after a crash, no entry may be skipped).
+// (S1: after a crash, the data must belong to that index).
 type Machine struct {
 	storeID  uint64
 	appliers map[uint64]*applier
@@ -222,6 +222,7 @@ func (m *Machine) Handle(tasks []Work, unsorted engine.Batch) (Effects, []Work) 
 			tasks = tasks[1:]
 			continue
 		}
+		round.Repeatable = round.Repeatable && t.Finding == nil // no entry repeats it
 		if m.observe(&round, t) || m.park(&round, t) || m.orderLog(t) || m.orderParts(t) || m.noteFinding(t, batch) {
 			tasks = tasks[1:]
 			continue
@@ -441,6 +442,7 @@ func eraseRegion(batch engine.Batch, r *metapb.Region) {
 	}
 	batch.Delete(engine.Local, keys.ApplyState(r.Id))
 	batch.Delete(engine.Local, keys.InstallMarker(r.Id))
+	batch.Delete(engine.Local, keys.Reached(r.Id))
 }
 
 // finish writes the apply state of every region that the batch changed, and reports the results.

@@ -233,6 +233,7 @@ func (m *Machine) absorb(round *Effects, s *applier, into *raft_serverpb.MergeSt
 	m.dirty = slices.DeleteFunc(m.dirty, func(a *applier) bool { return a == s })
 	m.writeTombstone(batch, s.region, s.peerID, s.records, into)
 	batch.Delete(engine.Local, keys.ApplyState(s.region.Id))
+	batch.Delete(engine.Local, keys.Reached(s.region.Id))
 	batch.Delete(engine.Local, keys.InstallMarker(s.region.Id))
 	if len(s.gaps) > 0 {
 		putGaps(batch, s.region.Id, nil)
