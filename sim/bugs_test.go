@@ -133,11 +133,11 @@ var bugs = []bug{
 	},
 	{
 		name: "entry-that-reads-is-repeatable", pitfall: "S1", file: "kv/raftstore/steps.go",
-		old: `ok && round.Repeatable {`, broken: `ok && !round.Sync {`,
+		old: `ok && round.Repeatable &&`, broken: `ok && !round.Sync &&`,
 	},
 	{
 		name: "start-repeats-no-write", pitfall: "S1", file: "kv/raftstore/repeat.go",
-		old: `reached <= r.Apply.AppliedIndex {`, broken: `reached > 0 {`,
+		old: `reached.Index <= r.Apply.AppliedIndex {`, broken: `reached.Index < 1<<63 {`,
 	},
 	{
 		name: "applied-index-outside-the-batch", pitfall: "S1", file: "kv/raftstore/steps.go",

@@ -1,9 +1,11 @@
 package raftstore_test
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"runtime"
+	"slices"
 	"testing"
 
 	"github.com/pingcap/kvproto/pkg/eraftpb"
@@ -19,6 +21,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
+	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
@@ -107,32 +110,34 @@ func TestAStartRepeatsTheWritesWhoseLocksAreLost(t *testing.T) {
 		e.Data = entry.Encode(entry.Part{Kind: entry.Write, Epoch: entry.Epoch{Version: 1, ConfVer: 1}, Body: body})
 		log = append(log, e)
 	}
-	crashed := func(logged, records, locks int) (*raftstore.Disk, machine.StoreState) {
+	crashed := func(logged []eraftpb.Entry, records, locks int) *raftstore.Disk {
 		d := newDisk()
 		d.state.Defers = true
 		open := d.open(t)
 		require.NoError(t, raftstore.WriteFirstRegion(open, firstRegion(), false))
 		require.NoError(t, open.RaftLog.Write([]logstore.Update{{
-			RegionID: 1, Entries: log[:logged], Sync: true, State: &raft_serverpb.RaftLocalState{
-				HardState: &eraftpb.HardState{Term: 6, Commit: logstore.InitIndex}, LastIndex: log[logged-1].Index,
+			RegionID: 1, Entries: logged, Sync: true, State: &raft_serverpb.RaftLocalState{
+				HardState: &eraftpb.HardState{Term: 6, Commit: logstore.InitIndex}, LastIndex: logged[len(logged)-1].Index,
 			},
 		}}))
 		found, err := open.Load(1)
 		require.NoError(t, err)
+		_, err = open.RunJob(machine.RaiseDataLevel{Level: feature.DeferredLocks.Level}, nil)
+		require.NoError(t, errors.Join(err, d.state.Sync()))
 		m := machine.NewApplyMachine(1, found)
 		for i := range log {
 			applyAll(t, open, m, apply.Work{RegionID: 1, PeerID: 2, Entries: log[i : i+1]})
 		}
 		kept := []int{records, locks}
 		d.state = d.state.Crash(func(int) (n int) { n, kept = kept[0], kept[1:]; return n })
-		open = d.open(t)
-		found, err = open.Load(1)
-		require.NoError(t, err)
-		return open, found
+		require.Empty(t, kept, "the commits were repeatable")
+		return d.open(t)
 	}
 	for records := 1; records <= entries; records++ {
 		for locks := range records + 1 {
-			open, found := crashed(entries, records, locks)
+			open := crashed(log, records, locks)
+			found, err := open.Load(1)
+			require.NoError(t, err)
 			require.EqualValues(t, logstore.InitIndex+records, found.Regions[0].Apply.AppliedIndex)
 			snap := open.Data.NewSnapshot()
 			for n := range entries + 1 {
@@ -142,9 +147,18 @@ func TestAStartRepeatsTheWritesWhoseLocksAreLost(t *testing.T) {
 			}
 		}
 	}
-	_, found := crashed(2, entries, 0)
-	state := found.Regions[0].Raft
-	require.Greater(t, state.HardState.Commit, state.LastIndex, "a log that lacks such entries stops the start")
+	ofEarlierTerm := slices.Clone(log)
+	for i := range ofEarlierTerm {
+		ofEarlierTerm[i].Term--
+	}
+	for _, older := range [][]eraftpb.Entry{log[:2], ofEarlierTerm} {
+		open := crashed(older, entries, 0)
+		_, err := open.Load(1)
+		require.ErrorAs(t, err, new(*machine.OlderCopyError))
+		lock, err := open.Data.NewSnapshot().Get(engine.Lock, key(len(older)))
+		require.NoError(t, err)
+		require.Nil(t, lock, "an entry of the older log was applied")
+	}
 }
 
 // S1: a restart refuses engines that contradict each other, and does not serve from them.

@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	stderrors "errors"
+	"sync/atomic"
 
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/eraftpb"
@@ -16,6 +17,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/rules"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
+	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
 )
@@ -29,6 +31,8 @@ type Disk struct {
 	RaftLog   logstore.Log
 	Data      engine.Engine
 	Snapshots *snapfile.Manager
+	// repeats is set once no earlier release can open the data, so that commits may be repeatable (repeat.go).
+	repeats atomic.Bool
 }
 
 // WriteLog makes a batch of updates durable, with one sync for all regions that need it. The returned
@@ -118,7 +122,7 @@ func (d *Disk) commit(round *apply.Effects, batch engine.Batch) error {
 	if batch.Size() == 0 {
 		return nil
 	}
-	if b, ok := batch.(engine.Repeatable); ok && round.Repeatable {
+	if b, ok := batch.(engine.Repeatable); ok && round.Repeatable && d.repeats.Load() {
 		return b.CommitRepeatable(reachedBy(round))
 	}
 	return batch.Commit(round.Sync)
@@ -203,13 +207,14 @@ func (d *Disk) RunJob(task machine.Job, pace snapfile.Pace) (machine.Mail, error
 }
 
 // raiseLevel records in the data directory the feature level that a build needs to read the data. Only then
-// does it let the engine store values separately, a format that the first releases cannot read. The machine
-// requests this after each start.
+// does it let the engine store values separately and defer locks, which earlier releases cannot handle. The
+// machine requests this after each start.
 func (d *Disk) raiseLevel(level uint32) error {
 	err := datadir.Directory{DataEngine: d.Data}.RaiseLevel(level)
 	if e, ok := d.Data.(engine.ValueSeparator); ok && err == nil {
 		e.SeparateValues()
 	}
+	d.repeats.Store(err == nil && level >= feature.DeferredLocks.Level)
 	return err
 }
 

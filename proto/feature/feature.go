@@ -59,10 +59,13 @@ var (
 	LifeTime = Feature{Name: "gc-keep", Level: 10, Closing: true}
 	// Fence stops the writes to a standby, or to its source. An earlier release would accept them.
 	Fence = Feature{Name: "fence", Level: 10, Closing: true}
+	// DeferredLocks keeps short-lived locks in memory. After a crash, an earlier release would use the data
+	// before it has repeated their writes.
+	DeferredLocks = Feature{Name: "deferred-locks", Level: 10, Closing: true}
 )
 
 // All lists the features above the level Oldest, by level.
-func All() []Feature { return []Feature{Consumers, LifeTime, Fence} }
+func All() []Feature { return []Feature{Consumers, LifeTime, Fence, DeferredLocks} }
 
 // On reports whether the cluster may use the feature.
 func (f Feature) On(c registration.Cluster) bool {

@@ -65,6 +65,26 @@ func TestShortLivedLocksNeverReachPebble(t *testing.T) {
 	require.Zero(t, db.searches.Load())
 }
 
+// S1: a crash that keeps a record without the deferred writes of its commit also keeps the commit's notes.
+func TestNotesAreNotDeferred(t *testing.T) {
+	fs := vfs.NewCrashableMem()
+	db := openDeferring(t, fs, 1<<20)
+	b := db.newBatch()
+	b.Put(engine.Write, []byte("key"), []byte("record"))
+	b.Put(engine.Local, []byte("index"), []byte("1"))
+	require.NoError(t, b.CommitRepeatable(func(yield func(_, _ []byte) bool) { yield([]byte("note"), []byte("1")) }))
+	require.NoError(t, db.pdb.LogData(nil, db.writeOptions(true)))
+	fs = fs.CrashClone(vfs.CrashCloneCfg{})
+	require.NoError(t, firstError(b.Close(), db.Close()))
+
+	db = openDeferring(t, fs, 1<<20)
+	s := db.NewSnapshot()
+	require.NotNil(t, valueOf(t, s, engine.Write, "key"))
+	require.Nil(t, valueOf(t, s, engine.Local, "index"))
+	require.Equal(t, "1", string(valueOf(t, s, engine.Local, "note")))
+	require.NoError(t, firstError(s.Close(), db.Close()))
+}
+
 // Locks that stay open take no memory, and the filter recovers from them.
 func TestManyOpenLocks(t *testing.T) {
 	const locks, perBatch, limit = 40_000, 100, 64 << 10
