@@ -51,7 +51,7 @@ func (b *batch) deferNothing() {
 	b.deferrable.reset()
 }
 
-func (b *batch) add(c change) {
+func (b *batch) add(c *change) {
 	if cf := engine.CF(c.key[0]); c.value == nil {
 		b.delete(cf, c.key[1:])
 	} else {
@@ -132,7 +132,7 @@ func (b *batch) Commit(sync bool) error {
 	return b.commit(sync)
 }
 
-// CommitRepeatable implements engine.Repeatable. The tree of deferred changes cannot delete a range.
+// CommitRepeatable implements engine.Repeatable. The set of deferred changes cannot delete a range.
 func (b *batch) CommitRepeatable(notes iter.Seq2[[]byte, []byte]) error {
 	if b.db.deferred == nil || b.ranges > 0 {
 		return b.Commit(false)

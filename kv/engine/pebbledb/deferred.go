@@ -7,60 +7,47 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/google/btree"
-
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
 // Most locks are deleted a few milliseconds after they were written, and each batch of a region overwrites
 // its applied index. Pebble would log, sort, flush and compact all of these writes. So a repeatable commit
 // (engine.Repeatable) passes only its other writes to Pebble, and defers its changes of the column families
-// Lock and Local: they stay in a tree in memory, where a deletion cancels a lock that Pebble does not have.
+// Lock and Local: they stay in a set in memory, where a deletion cancels a lock that Pebble does not have.
 //
-// S29: a write-back moves the whole tree to Pebble, in one batch. It precedes each sync and each other
-// commit, and follows after Options.DeferredBytes. A commit enters the tree only when Pebble has its other
+// S29: a write-back moves the whole set to Pebble, in one batch. It precedes each sync and each other
+// commit, and follows after Options.DeferredBytes. A commit enters the set only when Pebble has its other
 // writes. So a crash keeps the deferred changes up to some commit, with all other writes up to it, and
 // possibly more.
 //
-// A snapshot is one of Pebble together with the tree of that moment. Pebble may already show a commit that
-// has not entered the tree yet. So such a commit also writes its number to a reserved key, from which a
+// A snapshot is one of Pebble together with the set of that moment. Pebble may already show a commit that
+// has not entered the set yet. So such a commit also writes its number to a reserved key, from which a
 // reader learns whether it belongs to the snapshot (deferred_read.go).
 type deferred struct {
-	// writer orders the changes of the tree, and guards the fields up to mu. It is locked before mu.
+	// writer orders the changes of the set, and guards the fields up to mu. It is locked before mu.
 	writer sync.Mutex
-	tree   *changeTree
 	// bytes is the size of the repeatable commits since the last write-back.
 	bytes  int
 	survey lockSurvey
 
 	// mu guards the other fields. It is held only briefly, because each snapshot needs it.
 	mu sync.Mutex
-	// shown is what a new snapshot gets. Its tree and its list are replaced, but never changed.
+	// shown is what a new snapshot gets. Its fields are replaced, but their content never changes. The
+	// holder of writer may read the set without mu.
 	shown deferredView
 	// commits is the number of the last commit. It begins at random, so that it differs from the stored numbers.
 	commits uint64
 }
 
-// change is a deferred write. Its key begins with the column family's byte, and a deletion has a nil value.
-type change struct{ key, value []byte }
-
-func compareChanges(a, b change) int { return bytes.Compare(a.key, b.key) }
-
-type changeTree = btree.BTreeG[change]
-
-func newChangeTree() *changeTree {
-	const degree = 4 // small nodes, because each commit copies those that it changes
-	return btree.NewG(degree, func(a, b change) bool { return compareChanges(a, b) < 0 })
-}
-
-// openCommit is a commit that Pebble may show, and that has not entered the tree.
+// openCommit is a commit that Pebble may show, and that has not entered the set.
 type openCommit struct {
-	changes []change
+	// changes has at most one run.
+	changes changeSet
 	// The commit writes number to key. No other open commit has the same key.
 	key, number []byte
 }
 
-func newDeferred() *deferred { return &deferred{tree: newChangeTree(), commits: rand.Uint64()} }
+func newDeferred() *deferred { return &deferred{commits: rand.Uint64()} }
 
 // defers reports whether the engine may defer the writes of a column family.
 func (d *DB) defers(cf engine.CF) bool {
@@ -68,7 +55,7 @@ func (d *DB) defers(cf engine.CF) bool {
 }
 
 // commitRepeatable commits a batch whose changes are sorted, and not in its batch of Pebble.
-func (f *deferred) commitRepeatable(b *batch, changes []change) error {
+func (f *deferred) commitRepeatable(b *batch, changes run) error {
 	size := b.Size()
 	var open *openCommit
 	if !b.b.Empty() {
@@ -88,11 +75,14 @@ func (f *deferred) commitRepeatable(b *batch, changes []change) error {
 }
 
 // open shows a commit to new snapshots.
-func (f *deferred) open(changes []change) *openCommit {
+func (f *deferred) open(changes run) *openCommit {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.commits++
-	c := &openCommit{changes, []byte{engine.ReservedByte, 0, 0}, binary.BigEndian.AppendUint64(nil, f.commits)}
+	c := &openCommit{key: []byte{engine.ReservedByte, 0, 0}, number: binary.BigEndian.AppendUint64(nil, f.commits)}
+	if len(changes) > 0 {
+		c.changes = changeSet{changes}
+	}
 	for slices.ContainsFunc(f.shown.open, func(other *openCommit) bool { return bytes.Equal(other.key, c.key) }) {
 		binary.BigEndian.PutUint16(c.key[1:], binary.BigEndian.Uint16(c.key[1:])+1)
 	}
@@ -100,17 +90,12 @@ func (f *deferred) open(changes []change) *openCommit {
 	return c
 }
 
-// enter adds the changes of a commit to the tree, and ends the open commit, which may be nil.
-func (f *deferred) enter(changes []change, open *openCommit) {
-	for _, c := range changes {
-		if c.value == nil && !f.survey.stored.mayHave(c.key) {
-			f.tree.Delete(c)
-		} else {
-			f.tree.ReplaceOrInsert(c)
-		}
-	}
+// enter adds the changes of a commit to the set, and ends the open commit, which may be nil.
+func (f *deferred) enter(changes run, open *openCommit) {
+	cancels := func(c *change) bool { return c.value == nil && !f.survey.stored.mayHave(c.key) }
+	next := f.shown.changes.with(changes, cancels)
 	f.show(func(v *deferredView) {
-		v.tree = f.tree.Clone()
+		v.changes = next
 		v.open = slices.DeleteFunc(slices.Clone(v.open), func(c *openCommit) bool { return c == open })
 	})
 }
@@ -121,23 +106,23 @@ func (f *deferred) show(update func(*deferredView)) {
 	update(&f.shown)
 }
 
-// writeBack moves the tree to Pebble. The caller holds writer.
+// writeBack moves the set to Pebble. The caller holds writer.
 func (f *deferred) writeBack(d *DB) error {
-	if f.bytes = 0; f.tree.Len() == 0 {
+	if f.bytes = 0; len(f.shown.changes) == 0 {
 		return nil
 	}
 	b := d.newBatch()
 	defer func() { _ = b.Close() }() // it only returns the buffer
-	f.tree.Ascend(func(c change) bool {
-		b.add(c)
-		f.survey.note(c)
-		return true
-	})
+	for _, r := range f.shown.changes {
+		for _, c := range r {
+			b.add(c)
+			f.survey.note(c)
+		}
+	}
 	if err := b.commit(false); err != nil {
 		return err
 	}
-	f.tree = newChangeTree()
-	f.show(func(v *deferredView) { v.tree = nil })
+	f.show(func(v *deferredView) { v.changes = nil })
 	if f.survey.due() {
 		d.reclaim.soon()
 	}
@@ -152,50 +137,4 @@ func (d *DB) writeBack() error {
 	d.deferred.writer.Lock()
 	defer d.deferred.writer.Unlock()
 	return d.deferred.writeBack(d)
-}
-
-// changeList collects the changes of a batch. It reuses its memory, of which a commit makes one copy.
-type changeList struct {
-	bytes []byte
-	sizes []changeSize
-}
-
-// changeSize has the lengths of a key and its value; -1 is that of a deletion's value.
-type changeSize struct{ key, value int }
-
-func (l *changeList) put(cf engine.CF, key, value []byte) {
-	l.bytes = append(appendKey(l.bytes, cf, key), value...)
-	l.sizes = append(l.sizes, changeSize{1 + len(key), len(value)})
-}
-
-func (l *changeList) delete(cf engine.CF, key []byte) {
-	l.bytes = appendKey(l.bytes, cf, key)
-	l.sizes = append(l.sizes, changeSize{1 + len(key), -1})
-}
-
-// size estimates the memory of the changes in a tree.
-func (l *changeList) size() int {
-	const overhead = 64
-	return len(l.bytes) + overhead*len(l.sizes)
-}
-
-func (l *changeList) reset() { l.bytes, l.sizes = l.bytes[:0], l.sizes[:0] }
-
-// sorted returns the last change of each key, in the order of the keys.
-func (l *changeList) sorted() []change {
-	changes, rest := make([]change, len(l.sizes)), bytes.Clone(l.bytes)
-	for i, size := range l.sizes {
-		changes[i].key, rest = rest[:size.key], rest[size.key:]
-		if size.value >= 0 {
-			changes[i].value, rest = rest[:size.value], rest[size.value:]
-		}
-	}
-	slices.SortStableFunc(changes, compareChanges)
-	last := changes[:0]
-	for i, c := range changes {
-		if i+1 == len(changes) || compareChanges(c, changes[i+1]) != 0 {
-			last = append(last, c)
-		}
-	}
-	return last
 }

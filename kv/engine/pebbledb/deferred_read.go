@@ -6,14 +6,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
 // deferredView has a snapshot's deferred changes (deferred.go). They hide Pebble's values of their keys.
 type deferredView struct {
-	// tree may be nil. open are later commits, of which the snapshot has those that Pebble shows.
-	tree *changeTree
+	changes changeSet
+	// open are later commits, of which the snapshot has those that Pebble shows.
 	open []*openCommit
 	// stored has the locks in Pebble.
 	stored *lockFilter
@@ -34,17 +33,15 @@ func (s *snapshot) shows(c *openCommit) (bool, error) {
 
 // getDeferred returns the value of a key with its column family's byte. If it is not known, Pebble has it.
 func (s *snapshot) getDeferred(key []byte) (value []byte, known bool, err error) {
-	for _, c := range s.deferred.open {
-		if at, found := slices.BinarySearchFunc(c.changes, change{key: key}, compareChanges); found {
-			if shown, err := s.shows(c); shown || err != nil {
-				return c.changes[at].value, true, err
+	for _, open := range s.deferred.open {
+		if c := open.changes.get(key); c != nil {
+			if shown, err := s.shows(open); shown || err != nil {
+				return c.value, true, err
 			}
 		}
 	}
-	if s.deferred.tree != nil {
-		if c, found := s.deferred.tree.Get(change{key: key}); found {
-			return c.value, true, nil
-		}
+	if c := s.deferred.changes.get(key); c != nil {
+		return c.value, true, nil
 	}
 	return nil, !s.deferred.stored.mayHave(key), nil
 }
@@ -52,14 +49,14 @@ func (s *snapshot) getDeferred(key []byte) (value []byte, known bool, err error)
 // mergedIterator iterates over Pebble's pairs and the deferred changes.
 type mergedIterator struct {
 	*iterator
-	// lists are the changes of the snapshot's open commits.
-	lists [][]change
+	// sets are the snapshot's changes, and then those of its open commits.
+	sets []changeSet
 	// direction is 1 after a move forward, and -1 after one backward.
 	direction int
 	// The two sources stand at their first keys that the moves have not passed. valid is set if Pebble's
-	// iterator has such a key, and next has no key if there is no such change.
+	// iterator has such a key, and next is nil if there is no such change.
 	valid bool
-	next  change
+	next  *change
 	// at is the source that has the present pair.
 	at source
 }
@@ -74,25 +71,19 @@ const (
 
 // merge adds the deferred changes to an iterator, or closes it after an error.
 func (s *snapshot) merge(it *iterator) (engine.Iterator, error) {
-	m := &mergedIterator{iterator: it}
-	for _, c := range s.deferred.open {
-		if list := changesIn(c.changes, it.bounds); len(list) > 0 {
-			shown, err := s.shows(c)
+	m := &mergedIterator{iterator: it, sets: []changeSet{s.deferred.changes}}
+	for _, open := range s.deferred.open {
+		if c := open.changes.from(it.bounds.Start); c != nil && it.bounds.Contains(c.key) {
+			shown, err := s.shows(open)
 			if err != nil {
 				return nil, firstError(err, it.Close())
 			}
 			if shown {
-				m.lists = append(m.lists, list)
+				m.sets = append(m.sets, open.changes)
 			}
 		}
 	}
 	return m, nil
-}
-
-func changesIn(changes []change, r keyrange.Range) []change {
-	from, _ := slices.BinarySearchFunc(changes, change{key: r.Start}, compareChanges)
-	to, _ := slices.BinarySearchFunc(changes, change{key: r.End}, compareChanges)
-	return changes[from:max(from, to)] // the bounds may be inverted
 }
 
 func (m *mergedIterator) SeekGE(key []byte) bool {
@@ -158,28 +149,14 @@ func (m *mergedIterator) stepChange() {
 // seekChange finds the first change from a key on, or the last one below it. Of two changes of one key, it
 // takes that of an open commit.
 func (m *mergedIterator) seekChange(key []byte) {
-	m.next = change{}
-	offer := func(c change) {
-		if m.bounds.Contains(c.key) && (m.next.key == nil || m.direction*compareChanges(c, m.next) <= 0) {
+	find := changeSet.from
+	if m.next = nil; m.direction < 0 {
+		find = changeSet.below
+	}
+	for _, set := range m.sets {
+		c := find(set, key)
+		if c != nil && m.bounds.Contains(c.key) && (m.next == nil || m.direction*bytes.Compare(c.key, m.next.key) <= 0) {
 			m.next = c
-		}
-	}
-	switch tree := m.snap.deferred.tree; {
-	case tree == nil:
-	case m.direction > 0:
-		tree.AscendGreaterOrEqual(change{key: key}, func(c change) bool { offer(c); return false })
-	default:
-		tree.DescendLessOrEqual(change{key: key}, func(c change) (more bool) {
-			if more = bytes.Equal(c.key, key); !more {
-				offer(c)
-			}
-			return more
-		})
-	}
-	for _, list := range m.lists {
-		at, _ := slices.BinarySearchFunc(list, change{key: key}, compareChanges)
-		if at += min(m.direction, 0); at >= 0 && at < len(list) {
-			offer(list[at])
 		}
 	}
 }
@@ -204,7 +181,7 @@ func (m *mergedIterator) choose() bool {
 // changeIsNext reports whether there is a change, and Pebble is known to have no key before it.
 func (m *mergedIterator) changeIsNext() bool {
 	switch {
-	case m.next.key == nil:
+	case m.next == nil:
 		return false
 	case m.valid:
 		return m.direction*bytes.Compare(m.next.key, m.it.Key()) <= 0

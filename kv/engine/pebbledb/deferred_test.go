@@ -99,9 +99,7 @@ func TestManyOpenLocks(t *testing.T) {
 				}
 			}))
 			s := db.newSnapshot()
-			if tree := s.deferred.tree; tree != nil {
-				require.Less(t, tree.Len(), limit/64)
-			}
+			require.Less(t, len(slices.Concat(s.deferred.changes...)), limit/64)
 			require.NoError(t, s.Close())
 		}
 		require.NoError(t, db.Sync())
@@ -266,14 +264,15 @@ func (m *deferredModel) openCommit(t *rapid.T) {
 		require.NoError(t, firstError(b.CommitRepeatable(noNotes), b.Close()))
 		return
 	}
-	open := f.open(b.deferrable.sorted())
+	changes := b.deferrable.sorted()
+	open := f.open(changes)
 	m.snapshot(before)
 	b.put(engine.Local, open.key, open.number)
 	require.NoError(t, firstError(b.commit(false), b.Close()))
 	m.snapshot(m.now())
 	f.writer.Lock()
 	defer f.writer.Unlock()
-	f.enter(open.changes, open)
+	f.enter(changes, open)
 }
 
 func (m *deferredModel) ingest(t *rapid.T) {

@@ -55,7 +55,7 @@ func (s *lockSurvey) due() bool {
 }
 
 // note is called for each change before it is written back.
-func (s *lockSurvey) note(c change) {
+func (s *lockSurvey) note(c *change) {
 	if engine.CF(c.key[0]) != engine.Lock {
 		return
 	}
