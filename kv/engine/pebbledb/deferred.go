@@ -24,7 +24,7 @@ import (
 // has not entered the set yet. So such a commit also writes its number to a reserved key, from which a
 // reader learns whether it belongs to the snapshot (deferred_read.go).
 type deferred struct {
-	// writer orders the changes of the set, and guards the fields up to mu. It is locked before mu.
+	// writer orders the changes of the set, and guards bytes and survey. It is locked before mu.
 	writer sync.Mutex
 	// bytes is the size of the repeatable commits since the last write-back.
 	bytes  int
@@ -54,7 +54,7 @@ func (d *DB) defers(cf engine.CF) bool {
 	return d.deferred != nil && (cf == engine.Lock || cf == engine.Local)
 }
 
-// commitRepeatable commits a batch whose changes are sorted, and not in its batch of Pebble.
+// commitRepeatable commits a batch. changes are its writes that Pebble's batch lacks.
 func (f *deferred) commitRepeatable(b *batch, changes run) error {
 	size := b.Size()
 	var open *openCommit
