@@ -79,6 +79,7 @@ func (d *Disk) repeatWrites(storeID uint64, snap engine.Snapshot, r *machine.Res
 	if len(work.Entries) == 0 {
 		return false, nil
 	}
+	d.repeated += len(work.Entries)
 	m, batch := machine.NewApplyMachine(storeID, machine.StoreState{Regions: []machine.Restored{*r}}), d.Data.NewBatch()
 	defer func() { _ = batch.Close() }()
 	for left := []apply.Work{work}; len(left) > 0 && err == nil; batch.Reset() {

@@ -33,6 +33,8 @@ type Disk struct {
 	Snapshots *snapfile.Manager
 	// repeats is set once no earlier release can open the data, so that commits may be repeatable (repeat.go).
 	repeats atomic.Bool
+	// repeated counts the entries that Load has applied again.
+	repeated int
 }
 
 // WriteLog makes a batch of updates durable, with one sync for all regions that need it. The returned
