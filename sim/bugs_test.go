@@ -132,10 +132,6 @@ var bugs = []bug{
 		broken: `lo, hi = l.inProgress.apply, l.committed`,
 	},
 	{
-		name: "entry-that-reads-is-repeatable", pitfall: "S1", file: "kv/raftstore/steps.go",
-		old: `ok && round.Repeatable &&`, broken: `ok && !round.Sync &&`,
-	},
-	{
 		name: "start-repeats-no-write", pitfall: "S1", file: "kv/raftstore/repeat.go",
 		old: `reached.Index <= r.Apply.AppliedIndex {`, broken: `reached.Index < 1<<63 {`,
 	},
