@@ -1,6 +1,13 @@
 package readers
 
-import "sync"
+import (
+	"slices"
+	"sync"
+	"time"
+)
+
+// idleFor is the time after which a goroutine without work ends. Otherwise those of one burst would stay.
+const idleFor = 10 * time.Second
 
 // goroutines keeps the goroutines that have ended their work. A search in the engine needs a deep stack,
 // which a new goroutine would have to grow for each read.
@@ -51,9 +58,28 @@ func (g *goroutines) start(work func()) {
 }
 
 func (g *goroutines) run(work func()) {
-	for next := make(chan func(), 1); work != nil; work = <-next {
+	next, timeout := make(chan func(), 1), time.NewTimer(idleFor)
+	defer timeout.Stop()
+	for work != nil {
 		work()
 		g.offer(next)
+		timeout.Reset(idleFor)
+		select {
+		case work = <-next:
+		case <-timeout.C:
+			g.withdraw(next)
+			work = <-next
+		}
+	}
+}
+
+// withdraw removes an idle goroutine and closes its channel, unless it has just got work.
+func (g *goroutines) withdraw(next chan func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if at := slices.Index(g.idle, next); at >= 0 {
+		g.idle = slices.Delete(g.idle, at, at+1)
+		close(next)
 	}
 }
 
