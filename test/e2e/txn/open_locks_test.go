@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -39,8 +40,11 @@ func TestOpenLocksFitIntoMemoryAndSurviveAKill(t *testing.T) {
 	}
 
 	var open []transaction.CommitterProbe
+	var secondaries sync.WaitGroup // client-go commits them in the background
+	hooks := transaction.LifecycleHooks{Pre: func() { secondaries.Add(1) }, Post: secondaries.Done}
 	for n := range txns {
 		txn := begin(t, client)
+		txn.SetBackgroundGoroutineLifecycleHooks(hooks)
 		for _, key := range keysOf(n) {
 			require.NoError(t, txn.Set([]byte(key), value))
 		}
@@ -56,11 +60,12 @@ func TestOpenLocksFitIntoMemoryAndSurviveAKill(t *testing.T) {
 	store.Kill()
 	store.Start()
 
-	for _, locks := range open { // the commit of a lost lock fails
+	for _, locks := range open { // a key whose lock is lost gets no value
 		ts, err := client.GetTimestamp(ctx)
 		require.NoError(t, err)
 		locks.SetCommitTS(ts)
 		require.NoError(t, locks.CommitMutations(ctx))
+		secondaries.Wait()
 	}
 	for n := range txns {
 		require.Len(t, read(t, client, keysOf(n)...), perTxn)
