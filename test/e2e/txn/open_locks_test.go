@@ -7,11 +7,13 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/stretchr/testify/require"
+	"github.com/tikv/client-go/v2/tikv"
+	"github.com/tikv/client-go/v2/tikvrpc"
 	"github.com/tikv/client-go/v2/txnkv/transaction"
 
 	"github.com/shoal-kv/shoal/test/testkit/process"
@@ -39,12 +41,9 @@ func TestOpenLocksFitIntoMemoryAndSurviveAKill(t *testing.T) {
 		require.Less(t, store.PeakMemory()>>20, limit+program)
 	}
 
-	var open []transaction.CommitterProbe
-	var secondaries sync.WaitGroup // client-go commits them in the background
-	hooks := transaction.LifecycleHooks{Pre: func() { secondaries.Add(1) }, Post: secondaries.Done}
+	var starts []uint64
 	for n := range txns {
 		txn := begin(t, client)
-		txn.SetBackgroundGoroutineLifecycleHooks(hooks)
 		for _, key := range keysOf(n) {
 			require.NoError(t, txn.Set([]byte(key), value))
 		}
@@ -53,19 +52,33 @@ func TestOpenLocksFitIntoMemoryAndSurviveAKill(t *testing.T) {
 		locks.SetLockTTL(uint64(time.Hour.Milliseconds()))
 		require.NoError(t, locks.PrewriteAllMutations(ctx))
 		locks.CloseTTLManager()
-		open = append(open, locks)
+		starts = append(starts, txn.StartTS())
 		write(t, client, map[string]string{"committed": fmt.Sprint(n)})
 	}
 	requireWithinLimit()
 	store.Kill()
 	store.Start()
 
-	for _, locks := range open { // a key whose lock is lost gets no value
-		ts, err := client.GetTimestamp(ctx)
-		require.NoError(t, err)
-		locks.SetCommitTS(ts)
-		require.NoError(t, locks.CommitMutations(ctx))
-		secondaries.Wait()
+	for n, start := range starts {
+		commit := &kvrpcpb.CommitRequest{StartVersion: start, CommitVersion: begin(t, client).StartTS()}
+		for _, key := range keysOf(n) {
+			commit.Keys = append(commit.Keys, []byte(key))
+		}
+		var answer *kvrpcpb.CommitResponse
+		require.Eventually(t, func() bool { // all keys are in one region
+			backoff := tikv.NewBackoffer(ctx, int(patience.Milliseconds()))
+			at, err := client.GetRegionCache().LocateKey(backoff, commit.Keys[0])
+			if err != nil {
+				return false
+			}
+			resp, err := client.SendReq(backoff, tikvrpc.NewRequest(tikvrpc.CmdCommit, commit), at.Region, patience)
+			if err != nil {
+				return false
+			}
+			answer = resp.Resp.(*kvrpcpb.CommitResponse)
+			return answer.RegionError == nil
+		}, patience, 10*time.Millisecond)
+		require.Nil(t, answer.Error, "the commit of a lost lock fails")
 	}
 	for n := range txns {
 		require.Len(t, read(t, client, keysOf(n)...), perTxn)
