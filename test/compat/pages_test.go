@@ -35,10 +35,14 @@ func TestPagesNameTheReleases(t *testing.T) {
 func TestEachReleaseBeginsWithWhatToDo(t *testing.T) {
 	releases := strings.Split(readPage(t, "CHANGELOG.md"), "\n## ")[1:]
 	heading := regexp.MustCompile(`(?m)^\*\*.+\*\*$`)
+	first := []string{"**What you must do**", "**New**"}
 	for _, release := range releases[:len(releases)-1] { // nobody upgrades to the first release
 		name, _, _ := strings.Cut(release, "\n")
 		if found := heading.FindAllString(release, 2); found != nil { // a release that has just begun is empty
-			require.Equal(t, []string{"**What you must do**", "**New**"}[:len(found)], found, name)
+			require.Equal(t, first, found, name)
+		}
+		if name == "0.7.0" { // the earlier releases have only their upgrade steps
+			first = first[:1]
 		}
 	}
 }

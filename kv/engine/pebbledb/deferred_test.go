@@ -85,6 +85,22 @@ func TestNotesAreNotDeferred(t *testing.T) {
 	require.NoError(t, firstError(s.Close(), db.Close()))
 }
 
+// Pebble must have the deletion of a lock before an erasure rewrites its tables.
+func TestAnErasureIncludesDeferredDeletions(t *testing.T) {
+	db := openDeferring(t, vfs.NewMem(), 1<<20)
+	defer func() { require.NoError(t, db.Close()) }()
+	key := []byte("key")
+	require.NoError(t, repeat(db, func(b engine.Batch) { b.Put(engine.Lock, key, []byte("lock")) }))
+	require.NoError(t, db.Sync())
+	require.NoError(t, repeat(db, func(b engine.Batch) { b.Delete(engine.Lock, key) }))
+	_, err := db.Erase(t.Context(), []engine.Range{{Start: key, End: after(key)}})
+	require.NoError(t, err)
+	s := db.newSnapshot()
+	stored, err := s.getStored(nil, appendKey(nil, engine.Lock, key))
+	require.NoError(t, firstError(err, s.Close()))
+	require.Nil(t, stored)
+}
+
 // Locks that stay open take no memory, and the filter recovers from them.
 func TestManyOpenLocks(t *testing.T) {
 	const locks, perBatch, limit = 40_000, 100, 64 << 10
